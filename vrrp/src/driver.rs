@@ -190,8 +190,10 @@ impl Driver {
     }
 
     fn step(&mut self, now: Instant, late: Duration) {
+        // The read fails unless another thread has sent a wake-up.
+        let is_woken = self.orders.wake.read().is_ok();
         self.take_orders(now);
-        if self.monitor.wants_check(&mut self.buffer, now) {
+        if self.monitor.wants_check(&mut self.buffer, now) || is_woken {
             self.check_devices(now);
         }
         self.drain_members(now);
@@ -230,7 +232,6 @@ impl Driver {
         [
             Some(self.next_status_at),
             Some(self.next_vouch_at),
-            Some(self.monitor.next_check_at()),
             self.group.next_deadline(),
             self.links.next_deadline(),
             self.neighbors.next_deadline(),

@@ -16,6 +16,7 @@ use crate::event::Event;
 use crate::member::Member;
 use crate::monitor::Monitor;
 use crate::plan::{GroupPlan, GroupSettings, MemberPlan, NeighborPlan, StartError};
+use crate::socket::LinkProbe;
 use crate::status::GroupStatus;
 
 /// Each group has a thread, sockets and heartbeats of its own: none can hold up another.
@@ -56,10 +57,33 @@ pub(crate) struct Requests {
     /// The number of an interface, or one that none has.
     injected_fault: AtomicU32,
     recall: AtomicBool,
+    /// The findings of [`crate::carrier`].
+    pub(crate) without_carrier: ArcSwap<Vec<String>>,
     pub(crate) wake: EventFd,
 }
 
 impl Requests {
+    fn new(plan: &GroupPlan, bound: BoundSettings) -> std::io::Result<Self> {
+        let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
+        Ok(Self {
+            seen_epoch: AtomicU64::new(plan.initial_epoch.0),
+            other_groups_epoch: AtomicU64::new(0),
+            release: AtomicU8::new(NO_RELEASE),
+            peer: AtomicU16::new(number_of(plan.peer)),
+            neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
+            settings: ArcSwap::from_pointee(bound),
+            expected: ArcSwapOption::empty(),
+            handicap: ArcSwap::default(),
+            in_maintenance: AtomicBool::new(false),
+            announce: AtomicBool::new(false),
+            play_dead: AtomicBool::new(false),
+            injected_fault: AtomicU32::new(u32::MAX),
+            recall: AtomicBool::new(false),
+            without_carrier: ArcSwap::default(),
+            wake: EventFd::from_value_and_flags(0, flags)?,
+        })
+    }
+
     /// The highest epoch that was handed in.
     pub(crate) fn seen_epoch(&self) -> Epoch {
         Epoch(self.seen_epoch.load(Ordering::Acquire))
@@ -291,24 +315,7 @@ pub fn start(
     // Wall time makes later runs greater without a file that counts them. With the time since, it tells the peer this clock.
     let boot = clock.unix_nanos(Instant::START).max(1);
     let group = Group::new(plan.for_machine(&plan.settings, boot)?).map_err(StartError::Group)?;
-    let thread = |errno: nix::errno::Errno| StartError::Thread(errno.into());
-    let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
-    let orders = Arc::new(Requests {
-        seen_epoch: AtomicU64::new(plan.initial_epoch.0),
-        other_groups_epoch: AtomicU64::new(0),
-        release: AtomicU8::new(NO_RELEASE),
-        peer: AtomicU16::new(number_of(plan.peer)),
-        neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
-        settings: ArcSwap::from_pointee(bound),
-        expected: ArcSwapOption::empty(),
-        handicap: ArcSwap::default(),
-        in_maintenance: AtomicBool::new(false),
-        announce: AtomicBool::new(false),
-        play_dead: AtomicBool::new(false),
-        injected_fault: AtomicU32::new(u32::MAX),
-        recall: AtomicBool::new(false),
-        wake: EventFd::from_value_and_flags(0, flags).map_err(thread)?,
-    });
+    let orders = Arc::new(Requests::new(&plan, bound).map_err(StartError::Thread)?);
     let monitor = Monitor::open().map_err(StartError::Thread)?;
     let outputs = Outputs {
         gate,
@@ -320,6 +327,15 @@ pub fn start(
     let status = driver.status();
     subsystem
         .spawn_thread(name, move |shutdown| driver.run(&shutdown))
+        .map_err(StartError::Thread)?;
+    let (probe, requests) = (
+        LinkProbe::open().map_err(StartError::Thread)?,
+        Arc::clone(&orders),
+    );
+    subsystem
+        .spawn_thread("carrier", move |shutdown| {
+            crate::carrier::watch(&probe, &requests, &shutdown)
+        })
         .map_err(StartError::Thread)?;
     Ok(Handle { orders, status })
 }

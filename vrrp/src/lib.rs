@@ -22,6 +22,7 @@ pub mod status;
 
 mod bfd;
 mod bound_member;
+mod carrier;
 mod driver;
 mod filter;
 mod ha_links;

@@ -8,9 +8,8 @@ use types::Instant;
 
 use crate::socket::{LinkEvents, LinkProbe};
 
-/// A link event can be late (the kernel collects those of physical ports for up to a second), so the
-/// flags are read this often anyway.
-const RECHECK: Duration = Duration::from_millis(20);
+/// The flags are also read this often without an event.
+const RECHECK: Duration = Duration::from_millis(100);
 
 /// The kernel's word on links.
 #[derive(Debug)]
@@ -42,10 +41,6 @@ impl Monitor {
     /// Whether frames can pass through a device that is there.
     pub(crate) fn is_up(&self, device: &str) -> bool {
         self.probe.is_up(device).unwrap_or(false)
-    }
-
-    pub(crate) const fn next_check_at(&self) -> Instant {
-        self.next_check_at
     }
 
     pub(crate) fn readable(&self) -> BorrowedFd<'_> {

@@ -253,6 +253,18 @@ impl LinkProbe {
         let needed = libc::IFF_UP | libc::IFF_RUNNING;
         Ok(i32::from(flags) & needed == needed)
     }
+
+    /// Asks the driver whether the device has a carrier. Waits for the kernel's RTNL lock.
+    pub(crate) fn has_carrier(&self, device: &str) -> io::Result<bool> {
+        const ETHTOOL_GLINK: u32 = 0x0a;
+        let mut value = [ETHTOOL_GLINK, 0];
+        let mut request = request_about(device)?;
+        request.ifr_ifru.ifru_data = value.as_mut_ptr().cast();
+        // SAFETY: the request points to a `struct ethtool_value`, two 32-bit words, which outlives the call.
+        succeeded(unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) })?;
+        let [_, carrier] = value;
+        Ok(carrier != 0)
+    }
 }
 
 /// What an `ioctl` about a device is asked with.

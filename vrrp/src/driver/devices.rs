@@ -20,6 +20,11 @@ impl Driver {
                 .injected_fault
                 .is_none_or(|fault| !member.plan.interfaces.contains(&fault.interface))
                 && member.port().is_some_and(FramePort::has_device)
+                && !self
+                    .orders
+                    .without_carrier
+                    .load()
+                    .contains(&member.plan.device)
                 && self.monitor.is_up(member.device());
             if member.look(up) {
                 changed.push((member.id, member.device().to_owned(), member.link_up));

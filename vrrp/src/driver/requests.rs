@@ -7,8 +7,6 @@ use super::Driver;
 
 impl Driver {
     pub(super) fn take_orders(&mut self, now: Instant) {
-        // Empty is the usual answer.
-        let _how_often = self.orders.wake.read();
         let seen = self.orders.seen_epoch();
         if seen > self.seen_epoch {
             self.seen_epoch = seen;

@@ -1,0 +1,45 @@
+//! Finds devices that have lost their carrier although the kernel still marks them as running.
+//!
+//! Linux updates `IFF_RUNNING` and sends link events at most once a second. Asking the driver needs the RTNL lock, for
+//! which the heartbeat thread must not wait, so this runs on a thread of its own.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::Shutdown;
+
+use crate::handle::Requests;
+use crate::socket::LinkProbe;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Polls the group's devices until shutdown.
+pub(crate) fn watch(probe: &LinkProbe, requests: &Requests, shutdown: &Shutdown) {
+    // A driver that has never reported a carrier may be unable to.
+    let mut had_carrier = BTreeSet::new();
+    while !shutdown.is_requested() {
+        let settings = requests.settings();
+        let devices: BTreeSet<_> = settings.members.iter().map(|it| &it.plan.device).collect();
+        had_carrier.retain(|it| devices.contains(it));
+        let mut lost = Vec::new();
+        for device in devices
+            .into_iter()
+            .filter(|it| probe.is_up(it).unwrap_or(false))
+        {
+            match probe.has_carrier(device) {
+                Ok(true) => {
+                    had_carrier.insert(device.clone());
+                }
+                Ok(false) if had_carrier.contains(device) => lost.push(device.clone()),
+                Ok(false) | Err(_) => {}
+            }
+        }
+        if **requests.without_carrier.load() != lost {
+            requests.without_carrier.store(Arc::new(lost));
+            // This fails only if the thread has a wake-up pending.
+            let _pending = requests.wake.write(1);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
