@@ -162,7 +162,14 @@ impl ConditionList<'_> {
 
     /// Both nodes judge the whole pair, so what both find has one key.
     fn checks(&mut self) {
-        let failed = self.ctx.verdict.borrow().judgement.failed.clone();
+        let mut failed = self.ctx.verdict.borrow().judgement.failed.clone();
+        // No node is active while a starting node listens for other routers.
+        let now = self.ctx.clock.now();
+        if !self.ctx.roles.is_active()
+            && self.ctx.roles.statuses().iter().any(|it| now < it.ready_at)
+        {
+            failed.retain(|it| it.check != Check::Roles);
+        }
         // Who has built a router of one node knows that.
         let is_alone = self.ctx.site.peer().is_none();
         for failed in failed
