@@ -55,6 +55,8 @@ pub(crate) struct BoundMember {
     pub(crate) peers: Vec<PeerPort>,
     /// Where conflict probes for its address are heard.
     pub(crate) probes: Option<Arc<FramePort>>,
+    /// For liveness probes, if it advertises.
+    pub(crate) liveness: Option<Arc<FramePort>>,
 }
 
 impl BoundMember {
@@ -96,11 +98,19 @@ impl BoundMember {
             ))
         };
         let probes = probes.or_else(open);
+        let liveness = before.and_then(|known| known.liveness.clone());
+        let liveness = liveness.or_else(|| {
+            shared(FramePort::open(
+                plan.found.filter(|_| plan.advertises)?,
+                &Filter::liveness(),
+            ))
+        });
         Self {
             plan,
             port,
             peers,
             probes,
+            liveness,
         }
     }
 
@@ -111,6 +121,7 @@ impl BoundMember {
             .iter()
             .map(|peer| &peer.answers)
             .chain([&self.port])
+            .chain(self.plan.advertises.then_some(&self.liveness))
             .chain(self.plan.probed().map(|_| &self.probes));
         self.plan.found.is_none() || ports.all(Option::is_some)
     }

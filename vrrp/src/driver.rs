@@ -6,6 +6,7 @@
 mod act;
 mod devices;
 mod fault_injection;
+mod peer_failure;
 mod reconfigure;
 mod requests;
 mod snapshot;
@@ -78,6 +79,7 @@ pub(crate) struct Driver {
     outputs: Outputs,
     /// The last word of the peer, while it is heard.
     peer: Option<PeerClaim>,
+    watch: peer_failure::PeerWatch,
     seen_epoch: Epoch,
     /// Resignations to be said again.
     resignations: VecDeque<(Instant, MemberId)>,
@@ -137,6 +139,7 @@ impl Driver {
             orders,
             outputs,
             peer: None,
+            watch: peer_failure::PeerWatch::default(),
             resignations: VecDeque::new(),
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
@@ -199,10 +202,12 @@ impl Driver {
         self.drain_members(now);
         self.drain_links(now);
         self.drain_probes(now);
+        self.drain_liveness(now);
         self.clear_expired_fault(now);
         self.look_at_neighbors(now);
         self.note_lateness(late, now);
         self.check_links(now);
+        self.probe_peer(now);
         if self.group.next_deadline().is_some_and(|due| due <= now) {
             self.give(MachineEvent::Tick, now);
         }
@@ -232,6 +237,7 @@ impl Driver {
         [
             Some(self.next_status_at),
             Some(self.next_vouch_at),
+            Some(self.watch.next_at),
             self.group.next_deadline(),
             self.links.next_deadline(),
             self.neighbors.next_deadline(),
@@ -253,6 +259,11 @@ impl Driver {
             .into_iter()
             .chain(members)
             .chain(self.members.iter().filter_map(Member::probes))
+            .chain(
+                self.members
+                    .iter()
+                    .filter_map(|it| Some(it.liveness.port.as_ref()?.readable())),
+            )
             .chain(self.links.readable())
             .chain(self.neighbors.readable())
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))

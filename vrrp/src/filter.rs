@@ -58,6 +58,14 @@ impl Filter {
         }
     }
 
+    /// Liveness probes.
+    pub(crate) const fn liveness() -> Self {
+        Self {
+            ether_type: wire::liveness::ETHER_TYPE,
+            conditions: Vec::new(),
+        }
+    }
+
     /// The protocol to bind the socket to. The kernel discards the VLAN tag before it delivers a frame by protocol, so a
     /// socket that must check the tag has to filter all frames of the device.
     pub(crate) const fn protocol(&self, vlan: VlanId) -> u16 {

@@ -49,6 +49,10 @@ pub(crate) struct HaLinks {
     codec: Codec,
     /// What heartbeats promise, and the peer's patience is counted in.
     interval: Duration,
+    /// See [`GroupPlan::stall_interval`].
+    stall_interval: Duration,
+    /// The interval in the peer's last heartbeat.
+    peer_interval: Duration,
     race: FailureDetector,
     boot: u64,
     sequence: u64,
@@ -73,6 +77,8 @@ impl HaLinks {
                 plan.heartbeat_key.clone(),
             ),
             interval: plan.heartbeat_interval(),
+            stall_interval: plan.stall_interval(),
+            peer_interval: Duration::ZERO,
             race: FailureDetector::default(),
             boot,
             sequence: 0,
@@ -95,9 +101,9 @@ impl HaLinks {
         self.peer = peer;
     }
 
-    /// From the next heartbeat on they come so often, and say so.
-    pub(crate) const fn promise(&mut self, interval: Duration) {
-        self.interval = interval;
+    /// Applies the timers of `plan` from the next heartbeat on.
+    pub(crate) fn set_timers(&mut self, plan: &GroupPlan) {
+        (self.interval, self.stall_interval) = (plan.heartbeat_interval(), plan.stall_interval());
     }
 
     /// Whether heartbeats are sent.
@@ -138,7 +144,8 @@ impl HaLinks {
             lost: claim.lost,
             parting: claim.parting,
             epoch: claim.epoch,
-            interval: self.interval,
+            // The peer rejects an echo that is older than six of these intervals, and an older release sends rarely.
+            interval: self.interval.max(self.peer_interval / 4),
             boot: self.boot,
             sequence: self.sequence,
             sent_at: now.as_nanos(),
@@ -187,6 +194,7 @@ impl HaLinks {
 
     fn fresh(&mut self, datagram: Datagram) -> Fresh {
         self.newest = Some((datagram.boot, datagram.sequence));
+        self.peer_interval = datagram.interval;
         let hears_us = self.links.iter().any(|link| link.tracker.peer_hears_us());
         let sources = (datagram.sources != self.peer_sources).then(|| {
             self.peer_sources.clone_from(&datagram.sources);
@@ -221,6 +229,7 @@ impl HaLinks {
         let mut any = false;
         let mut changes = Vec::new();
         for link in &mut self.links {
+            link.tracker.tolerate_stalls(self.stall_interval);
             let (up, change) = link.check(now);
             any |= up;
             changes.extend(change);
@@ -237,10 +246,7 @@ impl HaLinks {
 
     /// When something must be sent or somebody called silent.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let silent = self
-            .links
-            .iter()
-            .filter_map(|link| link.tracker.silent_at());
+        let silent = self.links.iter().filter_map(Link::next_deadline);
         let send = self.has_listener().then_some(self.next_send_at);
         silent.chain(send).min()
     }

@@ -26,6 +26,7 @@ mod carrier;
 mod driver;
 mod filter;
 mod ha_links;
+mod liveness;
 mod member;
 mod monitor;
 mod neighbors;
@@ -36,6 +37,7 @@ mod unicast;
 pub use ::bfd::Status as BfdStatus;
 pub use event::{Event, Transition};
 pub use handle::{Handle, start};
+pub use liveness::PathState;
 pub use plan::{
     Addresses, BfdPlan, GroupPlan, GroupSettings, LinkPlan, MemberPlan, NeighborPlan, StartError,
     virtual_link_local,

@@ -65,6 +65,10 @@ pub struct LinkTracker {
     vouched: bool,
     /// When the peer's kernel was asked in this silence, first and last.
     asked: Option<(Instant, Instant)>,
+    /// When the oldest ping since the last reply was sent.
+    unanswered_since: Option<Instant>,
+    /// See [`LinkTracker::tolerate_stalls`].
+    stall_interval: Duration,
     /// Its kernel has said since the last heartbeat that the peer's process is gone.
     is_refused: bool,
     rtt: Option<Duration>,
@@ -86,6 +90,8 @@ impl LinkTracker {
             grace_until: Instant::START,
             vouched: false,
             asked: None,
+            unanswered_since: None,
+            stall_interval: Duration::ZERO,
             is_refused: false,
             rtt: None,
             round_trips: Durations::NONE,
@@ -182,7 +188,14 @@ impl LinkTracker {
     pub fn silent_at(&self) -> Option<Instant> {
         let missed = if self.vouched { MISSED_VOUCHED } else { MISSED };
         let last = self.last.filter(|_| self.up)?;
-        let silent_at = (last.at + last.interval * missed).max(self.grace_until);
+        let mut silent_at = (last.at + last.interval * missed).max(self.grace_until);
+        if self.vouched {
+            let stalled_at = last.at + self.stall_interval * MISSED_VOUCHED;
+            let failed_at = self
+                .unanswered_since
+                .map_or(stalled_at, |since| since + last.interval * MISSED);
+            silent_at = silent_at.max(stalled_at.min(failed_at));
+        }
         // Whoever was asked gets the time to answer, even if we came late to ask.
         let answered_by = self.asked.map(|(first, _)| first + last.interval);
         Some(answered_by.map_or(silent_at, |at| at.max(silent_at)))
@@ -190,7 +203,9 @@ impl LinkTracker {
 
     /// When the peer's kernel should be asked whether it lives; each answerless interval again.
     pub fn ask_at(&self) -> Option<Instant> {
-        let last = self.last.filter(|_| self.up && !self.vouched)?;
+        let last = self
+            .last
+            .filter(|last| self.up && (!self.vouched || self.stall_interval > last.interval))?;
         Some(match self.asked {
             None => last.at + last.interval * SUSPECT,
             Some((_, again)) => again + last.interval,
@@ -201,11 +216,18 @@ impl LinkTracker {
     pub fn asked(&mut self, now: Instant) {
         let first = self.asked.map_or(now, |(first, _)| first);
         self.asked = Some((first, now));
+        self.unanswered_since.get_or_insert(now);
     }
 
     /// The peer's kernel has answered, and has not refused a heartbeat: its process exists.
     pub const fn vouch(&mut self) {
         self.vouched = true;
+        self.unanswered_since = None;
+    }
+
+    /// Keeps the link up for [`MISSED_VOUCHED`] times `interval` without heartbeats, as long as the peer's kernel answers.
+    pub const fn tolerate_stalls(&mut self, interval: Duration) {
+        self.stall_interval = interval;
     }
 
     /// Whether the last heartbeat proved that the peer hears us, too.

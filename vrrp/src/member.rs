@@ -15,6 +15,7 @@ use wire::{build, probe};
 use crate::announce::Announcer;
 use crate::bound_member::BoundMember;
 use crate::frame::{Framer, Invalid};
+use crate::liveness::{Liveness, Path};
 use crate::plan::MemberPlan;
 use crate::socket::FramePort;
 use crate::status::{MemberStatus, OlderRouter, Step};
@@ -36,6 +37,7 @@ pub(crate) struct Member {
     port: Option<Arc<FramePort>>,
     unicast: UnicastPeers,
     probes: Option<Arc<FramePort>>,
+    pub(crate) liveness: Liveness,
     pub(crate) link_up: bool,
     pub(crate) announcer: Announcer,
     figures: Counters,
@@ -72,6 +74,7 @@ impl Member {
             port,
             peers,
             probes,
+            liveness,
         } = placed;
         let mut unicast = UnicastPeers::default();
         unicast.follow(peers);
@@ -83,6 +86,10 @@ impl Member {
             port,
             unicast,
             probes,
+            liveness: Liveness {
+                port: liveness,
+                path: Path::default(),
+            },
             link_up: false,
             figures: Counters::default(),
             frame: Vec::with_capacity(2_048),
@@ -116,7 +123,12 @@ impl Member {
             port,
             peers,
             probes,
+            liveness,
         } = next.clone();
+        if (plan.found, plan.mac) != (self.plan.found, self.plan.mac) {
+            self.liveness.path = Path::default();
+        }
+        self.liveness.port = liveness;
         self.probes = probes;
         self.unicast.follow(peers);
         self.plan = plan;
@@ -349,6 +361,7 @@ impl Member {
             state: self.state(router),
             link_up: self.link_up,
             advertises: self.plan.advertises,
+            liveness: self.liveness.path.state(),
             interfaces: self.plan.interfaces.clone(),
             addresses: self.plan.addresses.virtual_addresses(),
             source: self.source(),

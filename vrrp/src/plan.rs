@@ -14,6 +14,9 @@ use wire::vrrp::ChecksumForm;
 use crate::link::MISSED;
 use crate::socket::Device;
 
+/// Keeps failure detection fast with slow advertisements.
+const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
+
 /// A redundancy group of this node.
 #[derive(Clone, Debug)]
 pub struct GroupPlan {
@@ -110,8 +113,14 @@ impl GroupPlan {
         }
     }
 
-    /// The time between two heartbeats. They are missed no later than the other node's BFD: until then they forbid a takeover.
+    /// The time between two heartbeats.
     pub fn heartbeat_interval(&self) -> Duration {
+        self.stall_interval().min(MAX_HEARTBEAT_INTERVAL)
+    }
+
+    /// Replaces the heartbeat interval in the timeout of a peer whose kernel still answers. It is no longer than that of BFD,
+    /// because heartbeats forbid a takeover until they time out.
+    pub(crate) fn stall_interval(&self) -> Duration {
         let chosen = self.heartbeat_interval;
         let chosen =
             chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.settings.interval));

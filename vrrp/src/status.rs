@@ -12,6 +12,7 @@ use vrrp_machine::{AdvertInterval, DualActive, Family, GroupState, Standing, Sta
 use crate::announce::Announcements;
 use crate::event::Transition;
 use crate::frame::Invalid;
+use crate::liveness::{CONFIRM_INTERVAL, CONFIRM_PROBES, PathState};
 
 /// How the heartbeat thread is scheduled.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -151,8 +152,16 @@ impl GroupStatus {
         told.min_by_key(|link| (!link.up, link.rtt))?.clock_ahead_us
     }
 
-    /// After how long the other router is missed on all interfaces, if BFD with it is up on each.
+    /// The time in which liveness probes or BFD detect a failure of the active node, if either works on every link.
     pub fn missed_after(&self) -> Option<Duration> {
+        let mut members = self.members.iter().filter(|it| it.advertises);
+        let is_probed = self.peer.is_some() && members.all(|it| it.liveness != PathState::Unknown);
+        let by_probes = is_probed
+            .then(|| self.heartbeat * crate::link::MISSED + CONFIRM_INTERVAL * CONFIRM_PROBES);
+        by_probes.into_iter().chain(self.bfd_detection_time()).min()
+    }
+
+    fn bfd_detection_time(&self) -> Option<Duration> {
         let on = |member: &MemberStatus| {
             let mut others = self.neighbors.iter().filter(|it| it.is_other_router);
             let other = others.find(|it| it.device == member.device)?;
@@ -249,6 +258,8 @@ pub struct MemberStatus {
     pub link_up: bool,
     /// Whether it sends and receives advertisements. Otherwise it follows its group.
     pub advertises: bool,
+    /// The result of the standby's liveness probes.
+    pub liveness: PathState,
     /// The virtual addresses.
     pub addresses: Vec<IpAddr>,
     /// Where our adverts come from.

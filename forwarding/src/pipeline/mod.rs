@@ -102,7 +102,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             .topology
             .interface(ingress)
             .ok_or(DropReason::NotForUs)?;
-        let ip = match parse(frame)? {
+        let parsed = parse(frame);
+        // The heartbeat thread answers these.
+        if parsed.is_err() && wire::liveness::parse(frame).is_some() {
+            return Ok(Outcome::Consumed);
+        }
+        let ip = match parsed? {
             Frame::Arp(_) if stage == Stage::Verbatim => {
                 return Ok(self.send_verbatim(interface, frame));
             }

@@ -18,8 +18,8 @@ pub struct Timers {
     pub heartbeat: Duration,
     /// Between two advertisements.
     pub advertisement: Duration,
-    /// The detection time of BFD between the nodes, while that is up on every interface.
-    pub bfd: Option<Duration>,
+    /// The detection time of liveness probes or BFD between the nodes, while either works on every interface.
+    pub detection: Option<Duration>,
     /// What the standby waits longer, by its priority (RFC 9568 §6.1).
     pub skew: Duration,
     /// For how long a conflict probe keeps the standby back, where those may be all that it hears; else zero.
@@ -35,8 +35,8 @@ impl Timers {
             self.advertisement * 3
         };
         let by_timers = silence + self.skew;
-        self.bfd
-            .map_or(by_timers, |bfd| bfd.min(by_timers))
+        self.detection
+            .map_or(by_timers, |time| time.min(by_timers))
             .max(self.held)
     }
 }

@@ -120,16 +120,18 @@ pub enum Check {
     SessionTable,
     /// Every service and static route has a live next hop.
     NextHop,
+    /// Frames to each virtual MAC address reach the active node.
+    VirtualMac,
 }
 
 impl Check {
     /// In their order.
     #[rustfmt::skip]
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::Maintenance, Self::Roles, Self::Quorum, Self::Groups, Self::Peer, Self::Standby, Self::HaLinks, Self::Witness,
         Self::Interfaces, Self::Devices, Self::Neighbors, Self::Conditions, Self::Addresses, Self::Configuration, Self::Replication, Self::Refusals,
         Self::Drift, Self::Storage, Self::Candidates, Self::Drill, Self::Clocks, Self::Routing,
-        Self::NatPorts, Self::SessionTable, Self::NextHop,
+        Self::NatPorts, Self::SessionTable, Self::NextHop, Self::VirtualMac,
     ];
 
     /// The word that commands print.
@@ -160,6 +162,7 @@ impl Check {
             Self::NatPorts => "nat-ports",
             Self::SessionTable => "session-table",
             Self::NextHop => "next-hop",
+            Self::VirtualMac => "virtual-mac",
         }
     }
 }

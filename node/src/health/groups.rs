@@ -39,6 +39,18 @@ impl HealthMonitor {
             .set_peer_verified(answered.map(|member| member.giid).collect());
     }
 
+    /// The devices on which probes of the virtual MAC address are lost, as a list for a message.
+    pub(super) fn virtual_mac_blocked(&self) -> Option<String> {
+        let statuses = self.roles.statuses();
+        let members = statuses.iter().flat_map(|status| &status.members);
+        let mut devices: Vec<_> = members
+            .filter(|it| it.liveness == vrrp::PathState::VirtualMacBlocked)
+            .map(|it| it.device.as_str())
+            .collect();
+        devices.dedup();
+        (!devices.is_empty()).then(|| devices.join(", "))
+    }
+
     /// The shared interfaces without a link.
     pub(super) fn interfaces_down(&self, statuses: &[Arc<GroupStatus>]) -> Vec<Name> {
         let members = statuses.iter().flat_map(|status| &status.members);

@@ -42,6 +42,7 @@ impl HealthMonitor {
         TrafficFaults {
             nat_exhausted: is_rising(DropReason::NatExhausted),
             table_full: is_rising(DropReason::SessionTableFull),
+            virtual_mac_blocked: self.virtual_mac_blocked(),
             no_next_hop: (forwards && !names.is_empty()).then(|| names.join(", ")),
         }
     }

@@ -10,6 +10,7 @@ use types::{Instant, NodeId};
 const NAT_EXHAUSTED: u8 = 1;
 const TABLE_FULL: u8 = 2;
 const NO_NEXT_HOP: u8 = 3;
+const VIRTUAL_MAC_BLOCKED: u8 = 4;
 
 /// The status that a node sends to its peer. Add fields as extensions of [`Versioned`], which every build skips
 /// if it does not know them; a peer ignores a status with another version byte.
@@ -30,12 +31,18 @@ impl Versioned for Notice {
         if let Some(names) = &faults.no_next_hop {
             extensions::put(out, NO_NEXT_HOP, names.as_bytes());
         }
+        if let Some(devices) = &faults.virtual_mac_blocked {
+            extensions::put(out, VIRTUAL_MAC_BLOCKED, devices.as_bytes());
+        }
     }
 
     fn read_extensions(&mut self, fields: Extensions<'_>) -> Result<(), raft_state::SnapshotError> {
         self.0.facts.traffic = ha::verdict::TrafficFaults {
             nat_exhausted: fields.get(NAT_EXHAUSTED).is_some(),
             table_full: fields.get(TABLE_FULL).is_some(),
+            virtual_mac_blocked: fields
+                .get(VIRTUAL_MAC_BLOCKED)
+                .map(|it| String::from_utf8_lossy(it).into_owned()),
             no_next_hop: fields
                 .get(NO_NEXT_HOP)
                 .map(|it| String::from_utf8_lossy(it).into_owned()),

@@ -110,6 +110,7 @@ pub(crate) fn would_lose_something(failed: &Failed) -> bool {
         | Check::Storage
         | Check::Candidates
         | Check::Drill
+        | Check::VirtualMac
         | Check::NatPorts
         | Check::SessionTable
         | Check::NextHop

@@ -109,7 +109,7 @@ fn timers(status: &GroupStatus) -> Timers {
     Timers {
         heartbeat: status.heartbeat,
         advertisement: status.interval,
-        bfd: status.missed_after(),
+        detection: status.missed_after(),
         // Whether its advertisements arrive, an active node that is out of touch cannot know.
         held: if status.is_held_by_probes || is_active && status.peer.is_none() {
             ::vrrp::PROBE_HOLDS

@@ -348,6 +348,12 @@ pub static CATALOG: &[Definition] = &[
         next_step: "See 'tandem show ha' for the next step.",
     },
     Definition {
+        kind: "virtual-mac", category: Category::Interface, severity: Severity::Critical, seconds: (1, 2),
+        cause: "A switch or hypervisor does not deliver frames for a virtual MAC address to the active node.",
+        impact: "Hosts on that network cannot use the gateway.",
+        next_step: "See 'tandem show ha' for the next step.",
+    },
+    Definition {
         kind: "next-hop", category: Category::Interface, severity: Severity::Critical, seconds: (1, 2),
         cause: "Every next hop of a service or static route has lost its link or fails its probes.",
         impact: "Traffic to these destinations is probably lost.",

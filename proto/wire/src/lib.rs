@@ -27,6 +27,7 @@ pub mod heartbeat;
 pub mod icmp;
 pub mod ipv4;
 pub mod ipv6;
+pub mod liveness;
 pub mod membership;
 pub mod ndp;
 pub mod packet;

@@ -53,7 +53,7 @@ impl Driver {
         // These refer to the old member IDs.
         self.resignations.clear();
         self.plan.settings.clone_from(&wanted.settings);
-        self.links.promise(self.plan.heartbeat_interval());
+        self.links.set_timers(&self.plan);
         self.neighbors.set_interval(self.group.question_interval());
         self.neighbors.follow(&self.tracked, now);
         self.perform(actions, now);

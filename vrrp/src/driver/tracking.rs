@@ -13,7 +13,7 @@ impl Driver {
         if !std::sync::Arc::ptr_eq(&wanted, &self.tracked) {
             self.neighbors.follow(&wanted, now);
             self.plan.neighbors = wanted.to_vec();
-            self.links.promise(self.plan.heartbeat_interval());
+            self.links.set_timers(&self.plan);
             self.tracked = wanted;
         }
         self.weigh_neighbors(now);

@@ -170,6 +170,12 @@ impl Link {
         }
     }
 
+    /// When the peer's kernel must be pinged, or the link times out.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        let ping = self.tracker.ask_at().filter(|_| self.kernel.is_some());
+        ping.into_iter().chain(self.tracker.silent_at()).min()
+    }
+
     fn ask_kernel_if_due(&mut self, now: Instant) {
         if let Some(kernel) = &mut self.kernel
             && self.tracker.ask_at().is_some_and(|at| now >= at)

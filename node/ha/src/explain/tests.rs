@@ -5,7 +5,7 @@ use super::*;
 use crate::verdict::tests::{healthy, report};
 
 const TIMERS: Timers = Timers {
-    bfd: None,
+    detection: None,
     held: Duration::ZERO,
     heartbeat: Duration::from_millis(5),
     advertisement: Duration::from_millis(10),

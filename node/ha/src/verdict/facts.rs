@@ -93,6 +93,8 @@ pub struct TrafficFaults {
     pub nat_exhausted: bool,
     /// New sessions find no room in the table.
     pub table_full: bool,
+    /// The devices on which this standby's probes of the virtual MAC address are lost.
+    pub virtual_mac_blocked: Option<String>,
     /// The services and routes without a live next hop.
     pub no_next_hop: Option<String>,
 }

@@ -19,6 +19,11 @@ pub fn run(data: &[u8]) {
         .unwrap_or_default();
     let mut frame = data.to_vec();
     let _verdict = parse(&frame);
+    if let Some((src, message)) = wire::liveness::parse(&frame) {
+        let mut again = Vec::new();
+        wire::liveness::write(&mut again, MacAddr::BROADCAST, src, message);
+        assert_eq!(wire::liveness::parse(&again), Some((src, message)));
+    }
     if let Some((address, said)) = probe::parse(&frame) {
         let mut again = Vec::new();
         probe::write(&mut again, MacAddr::ZERO, address, said);

@@ -153,7 +153,7 @@ pub enum Event {
         /// What it says.
         probe: Probe,
     },
-    /// The other router's BFD has fallen silent on a member's link (RFC 5882 §3), for this detection time.
+    /// BFD (RFC 5882 §3) or liveness probes have lost the other router on a member's link, with this detection time.
     RouterSilent(MemberId, Duration),
     /// Somebody else (the cluster's log) knows of this epoch.
     SeenEpoch(Epoch),

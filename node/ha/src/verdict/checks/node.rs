@@ -27,6 +27,11 @@ pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<Failed>) {
             "find the source with 'tandem show sessions'; set max-sessions-per-host or a shorter timeout",
         ));
     }
+    if let Some(devices) = &node.traffic.virtual_mac_blocked {
+        failed.push(node.lacks(Check::VirtualMac, &format!("frames to the virtual MAC address on {devices} do not reach the active node"),
+"allow that address on the active node's switch port (VMware: forged transmits, and MAC learning or \
+             promiscuous mode), or set 'vrrp use-physical-address true'"));
+    }
     if node.traffic.table_full {
         failed.push(node.lacks(
             Check::SessionTable,

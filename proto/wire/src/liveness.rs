@@ -1,0 +1,89 @@
+//! Liveness probes, with which the standby asks the active node over a shared link whether it is running.
+//!
+//! ```text
+//! Ethernet header, type 0x88b5 │ "tandem" 0 2 │ flags 1 │ VRID 1 │ boot 8 │ padding
+//! ```
+//!
+//! The frames have no IP address and come from the device's own MAC address, so they move nothing in hosts or switches.
+
+use types::MacAddr;
+
+use crate::ethernet::{EtherType, Header};
+
+/// Local Experimental `EtherType` 1 of IEEE 802.
+pub const ETHER_TYPE: EtherType = EtherType(0x88b5);
+const MAGIC: [u8; 8] = *b"tandem\0\x02";
+const MIN_FRAME_LEN: usize = 60;
+
+/// A request or its reply.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Message {
+    /// Flag 1. A reply repeats the other fields of its request.
+    pub is_reply: bool,
+    /// Flag 2: the request was broadcast.
+    pub was_broadcast: bool,
+    /// Flag 4: the virtual router is the IPv6 one.
+    pub is_ipv6: bool,
+    /// The virtual router.
+    pub vrid: u8,
+    /// The process that is asked, as its heartbeats identify it.
+    pub boot: u64,
+}
+
+/// Writes a frame into `out`, which is cleared first.
+pub fn write(out: &mut Vec<u8>, dst: MacAddr, src: MacAddr, message: Message) {
+    let flags = u8::from(message.is_reply)
+        | u8::from(message.was_broadcast) << 1
+        | u8::from(message.is_ipv6) << 2;
+    out.clear();
+    out.extend(dst.0);
+    out.extend(src.0);
+    out.extend(ETHER_TYPE.0.to_be_bytes());
+    out.extend(MAGIC);
+    out.extend([flags, message.vrid]);
+    out.extend(message.boot.to_be_bytes());
+    out.resize(MIN_FRAME_LEN, 0);
+}
+
+/// The sender and content of a probe; `None` for any other frame.
+pub fn parse(frame: &[u8]) -> Option<(MacAddr, Message)> {
+    let (header, payload) =
+        Header::parse(frame).filter(|(it, _)| it.ether_type == ETHER_TYPE && !it.src.is_group())?;
+    let [flags, vrid, boot @ ..] = *payload.strip_prefix(&MAGIC)?.first_chunk::<10>()?;
+    let message = Message {
+        is_reply: flags & 1 != 0,
+        was_broadcast: flags & 2 != 0,
+        is_ipv6: flags & 4 != 0,
+        vrid,
+        boot: u64::from_be_bytes(boot),
+    };
+    Some((header.src, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_message_is_read_back_unless_truncated() {
+        let (src, mut frame) = (MacAddr([2, 0, 0, 0, 0, 1]), Vec::new());
+        for vrid in 0..=u8::MAX {
+            let message = Message {
+                is_reply: vrid & 4 != 0,
+                was_broadcast: vrid & 1 != 0,
+                is_ipv6: vrid & 2 != 0,
+                vrid,
+                boot: u64::from(vrid).wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            };
+            write(&mut frame, MacAddr::BROADCAST, src, message);
+            for length in 0..=frame.len() {
+                assert_eq!(
+                    parse(&frame[..length]),
+                    (length >= 32).then_some((src, message))
+                );
+            }
+            frame[12 + usize::from(vrid % 10)] ^= 1;
+            assert_eq!(parse(&frame), None);
+        }
+    }
+}
