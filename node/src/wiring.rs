@@ -191,7 +191,8 @@ fn start(
         plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, heard)
     });
     let alone = state.highest_epoch().next_for(process.node);
-    let (roles, role_events) = local::start_redundancy(planned, alone, gates, clock, subsystem)?;
+    let (roles, role_events) =
+        local::start_redundancy(planned, alone, gates, &data_plane, clock, subsystem)?;
     if let Some(first) = roles.first() {
         let life = cluster.state.incarnation().0;
         let fabric = plan::redundancy::fabric(bootstrap, &first.name, heartbeat_key, life);

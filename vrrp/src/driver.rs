@@ -6,6 +6,7 @@
 mod act;
 mod devices;
 mod fault_injection;
+mod flooded;
 mod peer_failure;
 mod reconfigure;
 mod requests;
@@ -17,6 +18,7 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -53,6 +55,7 @@ const BATCH: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Outputs {
     pub(crate) gate: EpochGate,
+    pub(crate) forwards_flooded: Arc<AtomicBool>,
     pub(crate) clock: Clock,
     pub(crate) events: Outlet<Event>,
 }
@@ -80,6 +83,8 @@ pub(crate) struct Driver {
     /// The last word of the peer, while it is heard.
     peer: Option<PeerClaim>,
     watch: peer_failure::PeerWatch,
+    /// When the next heartbeat or advertisement is overdue; `None` once it is.
+    suspect_at: Option<Instant>,
     seen_epoch: Epoch,
     /// Resignations to be said again.
     resignations: VecDeque<(Instant, MemberId)>,
@@ -139,6 +144,7 @@ impl Driver {
             orders,
             outputs,
             peer: None,
+            suspect_at: None,
             watch: peer_failure::PeerWatch::default(),
             resignations: VecDeque::new(),
             status: Arc::new(ArcSwap::from_pointee(status)),
@@ -219,6 +225,7 @@ impl Driver {
             member.look_for_peers(&mut self.buffer, now);
         }
         self.resign_again(now);
+        self.allow_flooded(now);
         if now >= self.next_status_at {
             self.publish(now);
         }
@@ -238,6 +245,7 @@ impl Driver {
             Some(self.next_status_at),
             Some(self.next_vouch_at),
             Some(self.watch.next_at),
+            self.suspect_at,
             self.group.next_deadline(),
             self.links.next_deadline(),
             self.neighbors.next_deadline(),
@@ -282,6 +290,9 @@ impl Driver {
                 let id = member.id;
                 match member.next_advert(&mut self.buffer, now) {
                     member::Next::Advert(advert) => {
+                        if self.peer.is_none() {
+                            self.expect_message(advert.interval.duration(), now);
+                        }
                         self.give(MachineEvent::Heard { member: id, advert }, now);
                     }
                     member::Next::Invalid => {}
@@ -314,6 +325,7 @@ impl Driver {
                             self.next_status_at = now;
                         }
                         self.peer = Some(fresh.claim);
+                        self.expect_message(self.links.pace(), now);
                         self.give(MachineEvent::PeerHeartbeat(fresh.claim), now);
                     }
                     ha_links::Next::Noted => {}

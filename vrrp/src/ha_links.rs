@@ -112,7 +112,7 @@ impl HaLinks {
     }
 
     /// Between two heartbeats. More of them than were promised make nobody dead sooner, but a link.
-    fn pace(&self) -> Duration {
+    pub(crate) fn pace(&self) -> Duration {
         if self.links.len() > 1 {
             self.interval.min(failure_detection::PACE)
         } else {

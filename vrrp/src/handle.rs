@@ -299,9 +299,11 @@ impl Handle {
 
 /// Opens every socket and starts the group's thread. The gate is closed until the group
 /// becomes Active, and closed again when the subsystem stops.
+/// The thread sets `forwards_flooded` while the standby may forward flooded frames.
 pub fn start(
     plan: GroupPlan,
     gate: EpochGate,
+    forwards_flooded: Arc<AtomicBool>,
     clock: Clock,
     events: Outlet<Event>,
     subsystem: &mut Subsystem,
@@ -319,6 +321,7 @@ pub fn start(
     let monitor = Monitor::open().map_err(StartError::Thread)?;
     let outputs = Outputs {
         gate,
+        forwards_flooded,
         clock,
         events,
     };

@@ -39,8 +39,8 @@ pub use event::{Event, Transition};
 pub use handle::{Handle, start};
 pub use liveness::PathState;
 pub use plan::{
-    Addresses, BfdPlan, GroupPlan, GroupSettings, LinkPlan, MemberPlan, NeighborPlan, StartError,
-    virtual_link_local,
+    Addresses, BfdPlan, ForwardFlooded, GroupPlan, GroupSettings, LinkPlan, MemberPlan,
+    NeighborPlan, StartError, virtual_link_local,
 };
 pub use socket::Device;
 pub use status::{

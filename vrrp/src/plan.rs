@@ -64,6 +64,20 @@ pub struct GroupSettings {
     pub members: Vec<MemberPlan>,
     /// The configured source addresses of the peer's advertisements.
     pub peer_sources: Vec<IpAddr>,
+    /// When the standby forwards flooded frames.
+    pub forward_flooded: ForwardFlooded,
+}
+
+/// When the standby forwards frames for the virtual MAC address.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum ForwardFlooded {
+    /// It drops them (RFC 9568 §6.4.2).
+    #[default]
+    Never,
+    /// While the active node's heartbeat is overdue.
+    Suspect,
+    /// Whenever they arrive.
+    Always,
 }
 
 impl GroupPlan {

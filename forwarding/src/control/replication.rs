@@ -84,6 +84,11 @@ impl ReplicationHandle<'_> {
         self.0.shared.cover(group, coverage);
     }
 
+    /// The flag that lets the standby of `group` forward flooded frames of replicated sessions.
+    pub fn forwards_flooded(self, group: GroupId) -> std::sync::Arc<std::sync::atomic::AtomicBool> {
+        self.0.shared.forwards_flooded[group].clone()
+    }
+
     /// Asks every processor for its digest, behind everything that it has been sent so far.
     pub async fn request_digest(self) -> Result<PendingReport, Stopped> {
         let _stay = self.0.moving.read().await;

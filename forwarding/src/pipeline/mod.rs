@@ -22,6 +22,7 @@ mod classify;
 mod cross_node;
 mod decision;
 mod egress;
+mod flooded;
 mod icmp_errors;
 mod ingress;
 mod inject;
@@ -164,7 +165,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.out.membership_queried(interface.plan.giid);
             return Ok(Outcome::Consumed);
         }
-        self.check_ingress(interface, &packet.ip)?;
+        match self.check_ingress(interface, &packet.ip) {
+            Err(DropReason::Standby) => return self.flooded(interface, packet),
+            checked => checked?,
+        }
         if let Payload::Ndp(message) = packet.ip.payload {
             return Ok(self.ndp(interface, &packet.ip, message));
         }

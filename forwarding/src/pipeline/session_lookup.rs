@@ -18,7 +18,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         if !self.env.parts.forwards() {
-            return Err(DropReason::Standby);
+            return self.forward_flooded(interface, packet, key);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
             return self.pass_icmp_error(interface, packet, &error, key);

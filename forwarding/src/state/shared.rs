@@ -69,6 +69,8 @@ pub struct Shared {
     shards: AtomicU16,
     /// While session processors come and go, what the cluster says of sessions waits.
     is_late: AtomicBool,
+    /// Whether the standby of each group forwards flooded frames.
+    pub(crate) forwards_flooded: PerGroup<Arc<AtomicBool>>,
     /// Parcels of sessions between two shards.
     pub(crate) migrations_in_flight: AtomicUsize,
 }
@@ -98,6 +100,7 @@ impl Shared {
             retired: Mutex::default(),
             shards: AtomicU16::new(0),
             is_late: AtomicBool::new(false),
+            forwards_flooded: PerGroup::default(),
             migrations_in_flight: AtomicUsize::new(0),
         }
     }

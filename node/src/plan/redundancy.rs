@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use config::bootstrap::Bootstrap;
 use config::valid::{
-    DeviceInterface, NetworkInterface, Node, RedundancyGroup, RevertPolicy, Router, Vrrp,
+    DeviceInterface, ForwardFlooded, NetworkInterface, Node, RedundancyGroup, RevertPolicy, Router,
+    Vrrp,
 };
 use forwarding::{Device, FabricLink, FabricPlan};
 use ha::placement::{Hours, Policy};
@@ -163,6 +164,11 @@ pub(crate) fn settings(
             .flat_map(|device| virtual_routers::of(device, found))
             .collect(),
         peer_sources: peer_sources(router, &node.name),
+        forward_flooded: match group.forward_flooded {
+            ForwardFlooded::Never => vrrp::ForwardFlooded::Never,
+            ForwardFlooded::Suspect => vrrp::ForwardFlooded::Suspect,
+            ForwardFlooded::Always => vrrp::ForwardFlooded::Always,
+        },
     })
 }
 

@@ -43,6 +43,7 @@ pub(super) fn start_redundancy(
     plans: impl Iterator<Item = GroupPlan>,
     alone: Epoch,
     gates: Gates,
+    data_plane: &forwarding::Handle,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<(Roles, Vec<Mailbox<vrrp::Event>>)> {
@@ -51,8 +52,15 @@ pub(super) fn start_redundancy(
         let (id, name) = (plan.place, plan.group.clone());
         let gate = gates.of(id).clone();
         let (outlet, events) = mailbox(takeover::BOUND);
-        let redundancy = vrrp::start(plan, gate.clone(), clock, outlet, subsystem)
-            .with_context(|| format!("redundancy group {name} cannot be started"))?;
+        let redundancy = vrrp::start(
+            plan,
+            gate.clone(),
+            data_plane.replication().forwards_flooded(id),
+            clock,
+            outlet,
+            subsystem,
+        )
+        .with_context(|| format!("redundancy group {name} cannot be started"))?;
         told.push(events);
         roles.push(Role {
             id,

@@ -147,6 +147,14 @@ impl Keyword for ProcessorMode {
         &[("automatic", Self::Automatic), ("manual", Self::Manual)];
 }
 
+impl Keyword for crate::valid::ForwardFlooded {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("never", Self::Never),
+        ("suspect", Self::Suspect),
+        ("always", Self::Always),
+    ];
+}
+
 impl Keyword for RevertPolicy {
     const WORDS: &'static [(&'static str, Self)] = &[
         ("never", Self::Never),

@@ -29,8 +29,9 @@ pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use monitoring::{KeptProfile, MatchType, Monitoring, Shelf};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{
-    Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,
-    RevertPolicy, Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,
+    Bfd, Condition, Delivery, ForwardFlooded, Member, NextHop, Node, NodeInterface,
+    RedundancyGroup, Revert, RevertPolicy, Router, ServiceRoute, SessionProcessors, StaticRoute,
+    StaticTarget, Tracked,
 };
 pub use router_advertisement::{RouterAdvertisement, RouterPreference};
 

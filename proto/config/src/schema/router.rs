@@ -230,6 +230,15 @@ pub static DRILL_INTERVAL: Leaf = Leaf::new(
 )
 .unit("d");
 
+/// When the standby forwards frames that a switch floods to it.
+pub static FORWARD_FLOODED: Leaf = Leaf::new(
+    "forward-flooded",
+    Kind::Choice(words::<crate::valid::ForwardFlooded>),
+    "When the standby forwards frames of established sessions that a switch floods to it: never, while the active node's \
+     heartbeat is overdue (suspect), or always. This shortens an outage, but can duplicate packets.",
+)
+.default("never").disturbs(Disturbs::Failover).since(ClusterVersion::V16);
+
 /// What shares fate.
 pub static REDUNDANCY_GROUP: Branch = Branch {
     name: "redundancy-group",
@@ -237,6 +246,7 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
     items: &[
         Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&DRILL_INTERVAL),
+        Item::Leaf(&FORWARD_FLOODED),
         Item::Leaf(&ROUTING_WEIGHT),
         Item::Leaf(&SESSIONS_WEIGHT),
         Item::Branch(&MEMBER),

@@ -70,6 +70,19 @@ pub struct RedundancyGroup {
     pub revert: Option<Revert>,
     /// After so many days without a takeover by the standby somebody is asked to try one.
     pub drill_interval: Option<u16>,
+    /// When the standby forwards flooded frames.
+    pub forward_flooded: ForwardFlooded,
+}
+
+/// When the standby forwards frames for the virtual MAC address.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ForwardFlooded {
+    /// It drops them (RFC 9568 §6.4.2).
+    Never,
+    /// While the active node's heartbeat is overdue.
+    Suspect,
+    /// Whenever they arrive.
+    Always,
 }
 
 /// What is tracked of a node itself.

@@ -98,6 +98,7 @@ fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
         conditions: conditions(block)?,
         revert: block.block(&REVERT).map(revert).transpose()?,
         drill_interval: block.find(&DRILL_INTERVAL)?,
+        forward_flooded: block.get(&crate::schema::router::FORWARD_FLOODED)?,
     })
 }
 

@@ -1,0 +1,58 @@
+//! Lets the standby forward frames for the virtual MAC address, if `forward-flooded` allows it.
+//!
+//! Only packets that leave their session unchanged pass, because the active node still owns it. They leave from the device's
+//! own MAC address.
+
+use std::sync::atomic::Ordering;
+
+use session::Segment;
+use types::{DropReason, FlowKey};
+use wire::Payload;
+
+use super::session_lookup::segment;
+use super::{Outcome, Packet, Pipeline};
+use crate::model::plan::Interface;
+use crate::state::outbox::Outbox;
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Passes a flooded frame to the shard of its flow.
+    pub(super) fn flooded(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<Outcome, DropReason> {
+        let key = packet
+            .ip
+            .flow_key()
+            .filter(|_| self.accepts_flooded(interface, packet));
+        self.follow(interface, packet, &key.ok_or(DropReason::Standby)?)
+    }
+
+    /// Forwards it there, if it belongs to an established session.
+    pub(super) fn forward_flooded(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+    ) -> Result<Outcome, DropReason> {
+        let hit = self.state.table.lookup(key).ok_or(DropReason::Standby)?;
+        let session = self.state.table.get(hit.slot).ok_or(DropReason::Standby)?;
+        let passes = self.accepts_flooded(interface, packet)
+            && session.is_settled()
+            && session.peered().is_none()
+            && session.arrives_at(hit.direction) == interface.plan.giid;
+        match segment(&packet.ip) {
+            Ok(segment @ (None | Some(Segment::Ack))) if passes => {
+                self.forward(packet, hit, segment)
+            }
+            Ok(_) | Err(_) => Err(DropReason::Standby),
+        }
+    }
+
+    fn accepts_flooded(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
+        self.env.shared.forwards_flooded[interface.plan.group].load(Ordering::Relaxed)
+            && !self.env.parts.forwards()
+            && packet.ip.fragment.is_none()
+            && !matches!(packet.ip.payload, Payload::IcmpError(_))
+    }
+}

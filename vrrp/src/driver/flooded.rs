@@ -1,0 +1,32 @@
+//! Decides when the standby forwards the frames that a switch floods after the active node's port has gone down.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use types::Instant;
+use vrrp_machine::StateName;
+
+use super::Driver;
+use crate::plan::ForwardFlooded;
+
+impl Driver {
+    /// A message of the peer has arrived, and the next is due after `interval`.
+    pub(super) fn expect_message(&mut self, interval: Duration, now: Instant) {
+        self.suspect_at = Some(now + interval * 3 / 2);
+    }
+
+    pub(super) fn allow_flooded(&mut self, now: Instant) {
+        self.suspect_at.take_if(|at| *at <= now);
+        let is_wanted = match self.plan.settings.forward_flooded {
+            ForwardFlooded::Never => false,
+            ForwardFlooded::Suspect => self.suspect_at.is_none(),
+            ForwardFlooded::Always => true,
+        };
+        // A peer that lacks a link may get the same frames over the fabric.
+        let is_able = self.group.state_name() == StateName::Backup
+            && self.peer.is_none_or(|peer| peer.links_down() == 0);
+        self.outputs
+            .forwards_flooded
+            .store(is_wanted && is_able, Ordering::Relaxed);
+    }
+}
