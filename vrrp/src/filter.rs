@@ -186,9 +186,9 @@ impl Filter {
         let mut program = if self.conditions.is_empty() {
             Vec::new()
         } else if device.vlan.is_tagged() {
-            tagged_only(self.ether_type, device.vlan).to_vec()
+            tagged_only(self.ether_type, device.vlan).into()
         } else {
-            own_vlan_only(device.index, device.mac).to_vec()
+            own_vlan_only(device.index, device.mac).into()
         };
         let conditions = self.conditions.iter();
         for (condition, left) in conditions.zip((1..=self.conditions.len()).rev()) {

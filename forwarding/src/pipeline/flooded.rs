@@ -38,7 +38,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let hit = self.state.table.lookup(key).ok_or(DropReason::Standby)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::Standby)?;
         let passes = self.accepts_flooded(interface, packet)
-            && session.is_settled()
+            && session.is_steady()
             && session.peered().is_none()
             && session.arrives_at(hit.direction) == interface.plan.giid;
         match segment(&packet.ip) {

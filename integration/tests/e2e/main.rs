@@ -4,6 +4,7 @@ mod addresses;
 mod backup;
 mod conditions;
 mod configure;
+mod detection;
 mod devices;
 mod drift;
 mod dual_router;
@@ -36,6 +37,7 @@ mod switchover;
 mod timeline;
 mod tracking;
 mod upgrade;
+mod vrrp_changes;
 
 use std::process::ExitCode;
 
@@ -48,6 +50,7 @@ const SUITES: &[Suite] = &[
     ("backup", backup::CASES),
     ("conditions", conditions::CASES),
     ("configure", configure::CASES),
+    ("detection", detection::CASES),
     ("devices", devices::CASES),
     ("drift", drift::CASES),
     ("dual_router", dual_router::CASES),
@@ -79,6 +82,7 @@ const SUITES: &[Suite] = &[
     ("switchover", switchover::CASES),
     ("tracking", tracking::CASES),
     ("upgrade", upgrade::CASES),
+    ("vrrp_changes", vrrp_changes::CASES),
 ];
 
 fn main() -> ExitCode {

@@ -178,3 +178,22 @@ fn the_peers_clock_is_known_from_a_heartbeat_that_echoes_ours() {
     link.take(&told(2, Some(echo)), at(100)).unwrap();
     assert_eq!(link.clock_ahead_us(), Some(59_980_000));
 }
+
+#[test]
+fn a_stalled_peer_is_tolerated_only_while_its_kernel_answers() {
+    for (answers_until, silent_at) in [(0, 15), (100, 115), (9_000, 3_000)] {
+        let mut link = LinkTracker::new(OWN);
+        link.tolerate_stalls(Duration::from_millis(500));
+        link.take(&heartbeat(9, 1, None), at(0)).unwrap();
+        let found = (0..9_000).find(|&ms| {
+            if link.ask_at().is_some_and(|due| due <= at(ms)) {
+                link.asked(at(ms));
+                if ms < answers_until {
+                    link.vouch();
+                }
+            }
+            !link.check(at(ms))
+        });
+        assert_eq!(found, Some(silent_at));
+    }
+}

@@ -187,6 +187,11 @@ impl Session {
         }
     }
 
+    /// Whether it has been answered, and data in either direction leaves its state unchanged.
+    pub fn is_steady(&self) -> bool {
+        self.established && self.is_settled()
+    }
+
     /// Whether nothing that plain packets say changes it any more.
     pub(super) fn is_settled(&self) -> bool {
         if !self.is_plain() {

@@ -1,0 +1,225 @@
+//! Failure detection with the default timers: liveness probes, false failovers and flooded frames.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{Files, Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::host::{Change, Unknown};
+use lab::sandbox::Sandbox;
+use lab::topology::Arbiter;
+use lab::topology::Side;
+use nix::sys::signal::Signal;
+use types::{ClusterVersion, MacAddr};
+
+use crate::TANDEM;
+use crate::support::Load;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(probes_detect_a_failed_node_before_advertisements_do),
+    case!(failed_ha_links_cause_no_failover),
+    case!(saturated_cores_cause_no_failover).slow().exclusive(),
+    case!(a_blocked_virtual_mac_fails_a_check),
+    case!(the_standby_forwards_flooded_frames_if_allowed),
+    case!(the_start_hold_raises_no_alarm),
+];
+
+/// The duration of the CPU load, 60 by default. Above 120, raise `TANDEM_CASE_MINUTES` too.
+const LOAD_SECONDS: &str = "TANDEM_LOAD_SECONDS";
+
+fn default_timers() -> Files<'static> {
+    Files {
+        advertisement_ms: 1_000,
+        ..Files::default()
+    }
+}
+
+fn start(sandbox: &Sandbox) -> Result<(Pair, Side, Load)> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, default_timers())?;
+    let load = Load::start(&pair, 10)?;
+    pair.copied(load.sessions())?;
+    probes_pass(&pair, active.other())?;
+    Ok((pair, active, load))
+}
+
+/// Waits until the standby predicts an outage shorter than the advertisement interval.
+fn probes_pass(pair: &Pair, standby: Side) -> Result<()> {
+    wait::until("liveness probes to pass", || {
+        let reply = pair.show(standby, "ha explain")?;
+        let gap = reply
+            .pointer("/consequences/0/gap_ms")
+            .and_then(serde_json::Value::as_u64);
+        ensure!(gap.is_some_and(|ms| ms < 300), "{reply}");
+        Ok(Some(()))
+    })
+}
+
+fn never_took_over(pair: &Pair, standby: Side) -> Result<()> {
+    let view = pair.ha(standby)?;
+    ensure!(!view.is_active() && view.failovers.is_empty(), "{view:?}");
+    Ok(())
+}
+
+fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active, load) = start(sandbox)?;
+    // A stalled process is not a failed node.
+    pair.signal(Member::Node(active), Signal::SIGSTOP)?;
+    std::thread::sleep(Duration::from_millis(600));
+    pair.signal(Member::Node(active), Signal::SIGCONT)?;
+    pair.ready()?;
+    never_took_over(&pair, active.other())?;
+
+    // Without probes, the takeover would now need longer than any wait in this test.
+    let slow = [
+        "a device-interface lan",
+        "a device-interface wan",
+        "b device-interface lan",
+        "b device-interface wan",
+    ]
+    .map(|it| format!("router pair node {it} vrrp advertisement-interval 40000"));
+    pair.configure(active, &slow.each_ref().map(String::as_str))?;
+    wait::until_true("the new interval", || {
+        let routers = pair.list(active.other(), "vrrp", "virtual_routers")?;
+        Ok(routers
+            .iter()
+            .all(|it| integration::reply::number(it, "interval_ms") == 40_000))
+    })?;
+    pair.signal(Member::Node(active), Signal::SIGSTOP)?;
+    pair.network.unplug(active)?;
+    let view = pair.active(active.other())?;
+    load.everything_goes_on()?;
+    println!("{:?}", view.failovers);
+    load.stop_unharmed()
+}
+
+fn failed_ha_links_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active, load) = start(sandbox)?;
+    for side in Side::BOTH {
+        pair.network.cut_ha(side)?;
+        // Longer than `Active_Down_Interval`.
+        pair.nobody_moves(active, Duration::from_secs(4))?;
+        pair.network.restore_ha(side)?;
+        pair.ready()?;
+        probes_pass(&pair, active.other())?;
+    }
+    never_took_over(&pair, active.other())?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
+}
+
+fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
+    let seconds = std::env::var(LOAD_SECONDS)
+        .map_or(Ok(60), |it| it.parse())
+        .context(LOAD_SECONDS)?;
+    let span = Duration::from_secs(seconds);
+    let threads = 4 * std::thread::available_parallelism()?.get();
+    let (mut pair, active, load) = start(sandbox)?;
+    let (end, is_over) = (wait::now() + span, AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(
+                || {
+                    while wait::now() < end && !is_over.load(Ordering::Relaxed) {}
+                },
+            );
+        }
+        let result = pair.nobody_moves(active, span);
+        is_over.store(true, Ordering::Relaxed);
+        result
+    })?;
+    never_took_over(&pair, active.other())?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
+}
+
+fn a_blocked_virtual_mac_fails_a_check(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, default_timers())?;
+    // A bridge does not forward frames for its own address.
+    for (mac, is_blocked) in [([0, 0, 0x5e, 0, 1, 10], true), ([2, 0, 0, 0, 9, 9], false)] {
+        pair.network
+            .switch
+            .host()
+            .apply(&[Change::Mac("lan", MacAddr(mac))])?;
+        for side in Side::BOTH {
+            wait::until("the verdict", || {
+                let reply = pair.show(side, "ha")?.to_string();
+                ensure!(
+                    reply.contains("virtual MAC address on lan0 do not") == is_blocked,
+                    "{reply}"
+                );
+                Ok(Some(()))
+            })?;
+        }
+    }
+    never_took_over(&pair, active.other())
+}
+
+fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active, load) = start(sandbox)?;
+    pair.has_cluster_version(ClusterVersion::NEWEST)?;
+    let standby = active.other();
+    for (setting, forwards) in [("suspect", true), ("never", false), ("always", true)] {
+        pair.configure(
+            active,
+            &[&format!(
+                "router pair redundancy-group pair forward-flooded {setting}"
+            )],
+        )?;
+        pair.both_run_the_same()?;
+        let (network, dropped) = (&pair.network, pair.dropped(standby, "standby")?);
+        let ports = |side| {
+            [
+                ("lan", &network.node(side).lan),
+                ("wan", &network.node(side).wan),
+            ]
+        };
+        network
+            .switch
+            .host()
+            .apply(&ports(standby).map(|(bridge, port)| Change::Join {
+                device: port.name(),
+                bridge,
+                unknown: Unknown::Flood,
+            }))?;
+        // The stalled node's kernel answers on the HA links, which delays the takeover for three seconds.
+        pair.signal(Member::Node(active), Signal::SIGSTOP)?;
+        network
+            .switch
+            .host()
+            .apply(&ports(active).map(|(_, port)| Change::Leave(port.name())))?;
+        if forwards {
+            load.udp_answers_again()?;
+        } else {
+            wait::until_true("flooded frames to be dropped", || {
+                Ok(pair.dropped(standby, "standby")? > dropped + 50)
+            })?;
+        }
+        for (_, port) in ports(active) {
+            network.restore(active, port)?;
+        }
+        pair.signal(Member::Node(active), Signal::SIGCONT)?;
+        pair.ready()?;
+        never_took_over(&pair, standby)?;
+        load.everything_goes_on()?;
+    }
+    load.stop_unharmed()
+}
+
+fn the_start_hold_raises_no_alarm(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            arbiter: Arbiter::Alone,
+            ..default_timers()
+        },
+    )?;
+    let events = pair.show(active, "events")?.to_string();
+    let alarms = pair.show(active, "alarms")?.to_string();
+    for reply in [events, alarms] {
+        ensure!(!reply.contains("no node is active"), "{reply}");
+    }
+    Ok(())
+}
