@@ -337,7 +337,7 @@ pub fn start(
     );
     subsystem
         .spawn_thread("carrier", move |shutdown| {
-            crate::carrier::watch(&probe, &requests, &shutdown)
+            crate::carrier::watch(&probe, &requests, &shutdown);
         })
         .map_err(StartError::Thread)?;
     Ok(Handle { orders, status })

@@ -119,11 +119,11 @@ fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
     let (end, is_over) = (wait::now() + span, AtomicBool::new(false));
     std::thread::scope(|scope| {
         for _ in 0..threads {
-            scope.spawn(
-                || {
-                    while wait::now() < end && !is_over.load(Ordering::Relaxed) {}
-                },
-            );
+            scope.spawn(|| {
+                while wait::now() < end && !is_over.load(Ordering::Relaxed) {
+                    std::hint::spin_loop();
+                }
+            });
         }
         let result = pair.nobody_moves(active, span);
         is_over.store(true, Ordering::Relaxed);
