@@ -1,0 +1,108 @@
+"""Checks that features work under the restrictions of the systemd unit, and that removal keeps the data."""
+
+import re
+
+import network
+from pair import Pair, require, wait_for
+from qemu import CHECKOUT
+from topology import VIRTIO, WAN, WITNESS, configuration
+
+
+def privileges(pair: Pair) -> None:
+    """The unit restricts the node, and still allows real-time threads, locked memory and device sysctls."""
+    pid = int(pair.a.shell("systemctl show --value --property MainPID tandem"))
+    status = dict(line.split(":\t", 1) for line in pair.a.shell(f"cat /proc/{pid}/status").splitlines())
+    require(status["Seccomp"] == "2" and status["NoNewPrivs"] == "1", "the node is not restricted")
+    require(int(status["VmLck"].split()[0]), "the node has locked no memory")
+    require({"FF", "RR"} & {*pair.a.shell(f"ps -L -o cls= -p {pid}").split()}, "the node has no real-time thread")
+    require(int(pair.a.shell("sysctl -n net.ipv4.conf.wan.arp_ignore")), "the node has not set arp_ignore")
+
+
+def bgp(pair: Pair) -> None:
+    """FRR runs under the unit, and its routes reach the forwarding table."""
+    prefix = "198.51.100.0/24"
+    (pair.root / "run/bgpd.conf").write_text(f"""
+        router bgp 64510
+         bgp router-id {WAN.address(4, 10)}
+         no bgp ebgp-requires-policy
+         no bgp network import-check
+         neighbor {WAN.address(4, 1)} remote-as 64500
+         address-family ipv4 unicast
+          network {prefix}\n""")
+    options = "--no_zebra --skip_runas --vty_port 0 --vty_socket /run -i /run/bgpd.pid -f /run/bgpd.conf"
+    pair.spawn(WAN.host, "/usr/lib/frr/bgpd", *options.split())
+    routing = "config authority router pair routing default-instance"
+    with pair.configured(f"""
+            {routing} router-id {WAN.address(4, 1)}
+            {routing} routing-protocol bgp local-as 64500
+            {routing} routing-protocol bgp neighbor {WAN.address(4, 10)} neighbor-as 64510\n"""):
+        wait_for("the route from BGP", lambda: prefix in pair.a.shell("tandem show fib --rows all"))
+    pair.kill(WAN.host)
+    wait_for("FRR to stop", lambda: "bgpd" not in pair.a.shell("ps -e -o comm="))
+
+
+def dhcp(pair: Pair) -> None:
+    """dnsmasq runs under the unit, and a client gets a lease."""
+    address = VIRTIO.address(4, 100)
+    server = (
+        f"device-interface virtio network-interface virtio address {VIRTIO.address(4, 1)} "
+        f"host-service dhcp-server address-pool {address} end-address {VIRTIO.address(4, 109)}"
+    )
+    with pair.configured("".join(f"config authority router pair node {node} {server}\n" for node in "ab")):
+        output = network.shell("busybox udhcpc -fnq -t 60 -s /bin/true 2>&1", *pair.chroot(VIRTIO.host))
+        require(f"lease of {address[:-1]}" in output, f"no lease from the pool: {output}")
+
+
+def wireguard(pair: Pair) -> None:
+    """The manual's WireGuard recipe works with the kernel's driver: a role hook, a host service and a host interface."""
+    gateway_key, gateway_public, client_key, client_public = network.shell(
+        'for _ in 1 2; do key=$(wg genkey); echo "$key"; wg pubkey <<<"$key"; done'
+    ).split()
+    manual = (CHECKOUT / "docs/operate/wireguard.md").read_text()
+    blocks = dict(re.findall(r"```(\w*)\n(.*?)```", manual, re.DOTALL))
+    tunnel = blocks["ini"].replace("GATEWAY_PRIVATE_KEY", gateway_key).replace("CLIENT_PUBLIC_KEY", client_public)
+    for name, text in (("wg0.conf", tunnel), ("wireguard-hook", blocks["sh"]), ("hook.toml", blocks["toml"])):
+        (pair.guest.share / name).write_text(text)
+    router = blocks["conf"].replace("192.0.2.0", VIRTIO.address(4, 0))
+    node_b = router[router.index("config authority router pair node a") :].replace("node a", "node b")
+    WAN.host.shell(f"""
+        wireguard-go wg0 &>/dev/null
+        wg set wg0 private-key <(echo {client_key}) peer {gateway_public} \\
+            endpoint {WAN.address(4, 1)}:51820 allowed-ips 0.0.0.0/0
+        ip address add 198.19.1.2/24 dev wg0
+        ip link set wg0 up""")
+    pair.a.shell("install -m 600 wg0.conf /etc/wireguard; install wireguard-hook /etc/tandem")
+    with pair.configured(router + node_b), pair.restarted("$r hook.toml"):
+        wait_for("a reply through the tunnel", lambda: WAN.host.shell(f"ping -c 1 -I wg0 {VIRTIO.address(4, 10)}"))
+    WAN.host.shell("ip link delete wg0")
+
+
+def removal(pair: Pair) -> None:
+    """An upgrade does not restart the node. A purge stops it and keeps the data, with which it starts again."""
+    main_pid = "systemctl show --value --property MainPID tandem"
+    before = pair.a.shell(main_pid)
+    pair.a.shell("dpkg --install tandem.deb")
+    require(pair.a.shell(main_pid) == before, "the upgrade restarted the node")
+    revision = pair.a.show("config")["revision"]
+    pair.a.shell("dpkg --purge tandem; test ! -e /usr/bin/tandem")
+    require("tandem" not in pair.a.shell("ps -e -o comm="), "Tandem still runs after the purge")
+    pair.a.shell("rm site.conf; dpkg --install tandem.deb; systemctl start tandem")
+    wait_for("the stored configuration", lambda: pair.a.show("config")["revision"] == revision)
+
+
+def witness(pair: Pair) -> None:
+    """The witness replaces node a in the guest, runs under its own unit, and gives node b the quorum for a commit."""
+    pair.complete()
+    pair.a.shell("systemctl stop tandem")
+    pair.kill(WITNESS)
+    WITNESS.shell("ip link delete ha0")
+    pair.guest.shell("""
+        rm -r /etc/tandem /var/lib/tandem
+        cp -a witness/etc/tandem /etc
+        cp -a witness/var/lib/tandem /var/lib
+        sed -i 's|/mnt/witness||' /etc/tandem/node.toml
+        ip address flush dev ha0
+        ip address add 198.18.0.3/24 dev ha0
+        systemctl enable --now tandem-witness""")
+    (pair.guest.share / "next.conf").write_text(configuration() + "config authority tenant new name new\n")
+    wait_for("a commit", lambda: pair.b.shell("tandem configure commit /mnt/next.conf --validate-local"))
