@@ -22,7 +22,7 @@
 //! | `neighbors` | Neighbour table, address conflicts and multicast reports |
 //! | `peers` | State of secure vector routing (SVR) paths |
 //! | `fabric` | Forwarding over the HA links |
-//! | `fast_path` | XDP attachment and next hops |
+//! | `fast_path` | XDP and TC attachment, and next hops |
 //! | `state` | Per-shard and shared state |
 //! | `pipeline` | Per-packet stages |
 //! | `shard` | Runs the pipeline and background work on one session table |
@@ -67,14 +67,15 @@ pub use control::status::StatusHandle;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{FastPathState, FlowEntry};
 pub use io::device::{
-    Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver, speed,
+    Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver,
+    save_device_settings_in, speed,
 };
 pub use io::port::PortKind;
 pub use io::punt_socket::PuntSocket;
 pub use model::error::ReconfigureError;
 pub use model::error::{StartError, Stopped};
 pub use model::event::Event;
-pub use model::plan::{InterfacePlan, Plan, Vlans};
+pub use model::plan::{FastPathPreference, InterfacePlan, Plan};
 pub use model::routing::{NextHops, Routing, Speaker};
 pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;

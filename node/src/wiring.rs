@@ -73,6 +73,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let cluster = raft::start(plan::cluster::compile(bootstrap), clock, &mut subsystem)
         .await
         .context("cannot start Raft on this node")?;
+    forwarding::save_device_settings_in(&bootstrap.data_directory);
     let site = Site::of(bootstrap, cluster.control.members());
     let seeds = keep_members(file.to_owned(), bootstrap.local, cluster.control.clone());
     subsystem.spawn("node.toml", seeds);

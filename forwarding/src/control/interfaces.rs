@@ -21,14 +21,16 @@ impl InterfacesHandle<'_> {
     /// The interfaces of the plan in force.
     pub fn list(self) -> Vec<InterfaceStatus> {
         let live = self.0.live.load_full();
-        let devices = live.topology.interfaces.iter().zip(&live.found.devices);
-        devices
+        let fast_path = self.0.shared.fast_path();
+        live.topology
+            .interfaces
+            .iter()
             .zip(&live.counters)
-            .map(|((interface, device), counters)| {
+            .map(|(interface, counters)| {
                 let obstacle = live.found.obstacles.get(&interface.plan.giid);
                 let (port, port_reason) = match obstacle {
                     Some(why) => ("none", why.clone()),
-                    None => self.port(&live, *device),
+                    None => self.port(&live, interface.plan.giid),
                 };
                 InterfaceStatus {
                     name: interface.plan.name.clone(),
@@ -44,6 +46,9 @@ impl InterfacesHandle<'_> {
                     port,
                     port_reason,
                     path: self.0.shared.path(interface.plan.giid),
+                    tc_reason: fast_path
+                        .map(|it| it.tc_reason(interface.plan.giid))
+                        .unwrap_or_default(),
                     traffic: self.traffic(interface.plan.giid, counters),
                 }
             })
@@ -97,9 +102,9 @@ impl InterfacesHandle<'_> {
     }
 
     /// How frames of a device come to session processors, and why not by the shortest way.
-    fn port(self, live: &RunningPlan, device: Device) -> (&'static str, String) {
+    fn port(self, live: &RunningPlan, interface: Giid) -> (&'static str, String) {
         let fast_path = self.0.shared.fast_path();
-        match fast_path.map(|it| it.taken(device.ifindex)) {
+        match fast_path.map(|it| it.taken(interface)) {
             Some(Ok(())) => ("af-xdp", String::new()),
             Some(Err(why)) => (live.topology.plan.port.as_str(), why),
             None => (live.topology.plan.port.as_str(), String::new()),
@@ -121,6 +126,7 @@ impl InterfacesHandle<'_> {
             rx_bytes: slow.rx_bytes + fast.rx_bytes,
             tx_packets: slow.tx_packets + fast.tx_packets,
             tx_bytes: slow.tx_bytes + fast.tx_bytes,
+            fast_path_packets: fast.rx_packets,
             ..slow
         }
     }
@@ -137,5 +143,6 @@ fn traffic(writers: &[&InterfaceCounters]) -> Traffic {
         tx_packets: sum(|counters| &counters.tx_packets),
         tx_bytes: sum(|counters| &counters.tx_bytes),
         tx_drops: sum(|counters| &counters.tx_drops),
+        fast_path_packets: 0,
     }
 }

@@ -42,6 +42,7 @@ impl ConfigHandle<'_> {
         let _one_at_a_time = inner.reconfiguring.lock().await;
         let live = inner.live.load_full();
         let plan = &live.topology.plan;
+        inner.devices.maintain(plan);
         if live.found.is_still_so(inner.devices.as_ref(), plan) {
             return Ok(false);
         }

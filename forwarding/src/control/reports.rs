@@ -61,8 +61,10 @@ pub struct InterfaceStatus {
     pub port: &'static str,
     /// Why they are not taken at the driver, if the fast path is there.
     pub port_reason: String,
-    /// Whether they see all.
+    /// The fast path level.
     pub path: FastPathState,
+    /// Why flows use TC instead of XDP, if they do.
+    pub tc_reason: String,
     /// Traffic.
     pub traffic: Traffic,
 }
@@ -82,6 +84,8 @@ pub struct Traffic {
     pub tx_bytes: u64,
     /// Frames the device did not take.
     pub tx_drops: u64,
+    /// The part of `rx_packets` that the fast path forwarded.
+    pub fast_path_packets: u64,
 }
 
 /// A row of `show drops`.

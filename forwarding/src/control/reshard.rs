@@ -196,7 +196,7 @@ impl Resharder<'_> {
         let Some(fast_path) = shared.fast_path() else {
             return Ok(());
         };
-        fast_path.leave_frames(&live.topology, &live.found.devices);
+        fast_path.leave_frames();
         let mut taken = Vec::new();
         for worker in staying.iter().chain(leaving) {
             let (reply, answer) = oneshot::channel();
@@ -219,7 +219,7 @@ impl Resharder<'_> {
                 links(&live).iter().map(of).collect()
             });
             let dealt = dealt.collect();
-            fast_path.take_frames(&live.topology, &live.found.devices);
+            fast_path.take_frames(&live.topology);
             dealt
         });
         let dealt: Vec<Vec<Vec<Receiver>>> = dealing.await.map_err(|_| Stopped)?;

@@ -39,7 +39,14 @@ pub fn start(
     events: Outlet<Event>,
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
-    start_on(Box::new(HostDevices), plan, gates, clock, events, subsystem)
+    start_on(
+        Box::new(HostDevices::default()),
+        plan,
+        gates,
+        clock,
+        events,
+        subsystem,
+    )
 }
 
 /// Starts the data plane on any devices; see [`start`].
@@ -169,7 +176,7 @@ fn fast_path(
     }
     FastPath::start(topology, found, (gates, fabric), clock).map_err(|error| {
         let why = why(&error);
-        tracing::info!(%why, "XDP fast path is unavailable: all packets go through session processors");
+        tracing::info!(%why, "the fast path is unavailable: all packets go through session processors");
         why
     })
 }

@@ -1,4 +1,4 @@
-//! Refreshes XDP device state and sweeps stale flows once a second. It has its own thread because
+//! Refreshes the fast path's device state and sweeps stale flows once a second. It has its own thread because
 //! these system calls can block.
 
 use std::sync::Arc;
@@ -59,6 +59,7 @@ impl XdpMonitor {
         let Some(fast_path) = self.shared.fast_path() else {
             return;
         };
+        fast_path.repair(&self.shared.fabric);
         fast_path.refresh(&self.shared.neighbors.load(), &self.shared.fabric);
         let generation = fast_path.generation();
         if self.seen.0 != generation {
@@ -76,7 +77,7 @@ impl XdpMonitor {
         match self.flows.sweep(generation, &spared) {
             Ok(flows) => {
                 self.seen.1 = looks;
-                tracing::debug!(flows, "removed XDP flows of a previous configuration");
+                tracing::debug!(flows, "removed offloaded flows of a previous configuration");
             }
             Err(error) => {
                 tracing::debug!(error = %why(&error), "the fast path's flows cannot be listed");

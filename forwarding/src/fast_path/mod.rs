@@ -1,22 +1,24 @@
-//! Manages the XDP fast path for workers, the neighbour actor and status queries.
+//! Manages the kernel fast path for workers, the neighbour actor and status queries.
 //!
 //! ```text
 //!  shard ── FlowEntry ─► FlowInstaller ─────┐
-//!  neighbour actor ── MACs ─► Directory ────┼─► XDP program ─► known flows: forwarded
+//!  neighbour actor ── MACs ─► Directory ────┼─► XDP or TC ───► known flows: forwarded
 //!  epoch gate ──────────────────────────────┤        └───────► other packets: to workers
 //!  XdpMonitor ── device state, sweeps ──────┘
 //! ```
 //!
-//! Without the privileges or kernel support for XDP, workers forward all packets and the interface
+//! Without the privileges or kernel support for BPF, workers forward all packets and the interface
 //! status gives the reason.
 
 mod attachment;
+mod level;
 mod next_hops;
 mod receive_mode;
 
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ahash::HashMap;
@@ -24,21 +26,22 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::Clock;
 use types::{Epoch, FlowKey, Gates, Giid, GroupId, MacAddr};
-use xdp::{Control, DevicePlace, Flow, Flows, Groups, LoadError, Mode, Program, Takes, Traffic};
+use xdp::{Control, DevicePlace, Flow, Flows, Groups, LoadError, Mode, Program, Traffic};
 
-use crate::fabric::Fabric;
+use crate::fabric::{Fabric, Use};
 use crate::io::device::Device;
+use crate::io::port::Port;
 use crate::model::error::why;
-use crate::model::plan::{Interface, Topology, Vlans};
+use crate::model::plan::{Interface, Topology};
 use crate::neighbors::table::{NeighborKey, NeighborMap};
-use attachment::Attachment;
+use attachment::{Attacher, Attachment, Attachments};
 use next_hops::Directory;
 use receive_mode::ReceiveModes;
 
 /// Flows of a session: one for each direction.
 const DIRECTIONS: usize = 2;
 
-/// The forwarding decision for one direction of a session, to be offloaded to XDP.
+/// The forwarding decision for one direction of a session, to be offloaded to the kernel.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct FlowEntry {
     /// The interface that it arrives by.
@@ -57,7 +60,7 @@ pub struct FlowEntry {
     pub groups: Groups,
 }
 
-/// Whether an interface uses the XDP fast path.
+/// Whether an interface uses the kernel fast path.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum FastPathState {
     /// Known flows never reach a session processor.
@@ -68,12 +71,16 @@ pub enum FastPathState {
 
 /// The program and what it is told for all flows.
 pub(crate) struct FastPath {
-    program: Mutex<Program>,
+    attacher: Mutex<Attacher>,
+    /// The interfaces and devices that the programs were last attached for.
+    served: Mutex<(Arc<Topology>, Vec<Device>)>,
     control: Control,
     gates: Gates,
     directory: Mutex<Directory>,
-    members: ArcSwap<HashMap<Giid, Result<Attachment, String>>>,
+    members: ArcSwap<Attachments>,
     reception: ReceiveModes,
+    /// `members` has changed since the next hops were written.
+    is_outdated: AtomicBool,
 }
 
 impl FastPath {
@@ -92,86 +99,91 @@ impl FastPath {
             .max(1 << 20)
             .saturating_mul(DIRECTIONS);
         let flows = u32::try_from(flows).unwrap_or(u32::MAX).max(1);
-        let (program, control, next_hops) = Program::load(flows)?;
+        let (program, control, next_hops) = Program::load(flows).inspect_err(|error| {
+            if let LoadError::Rejected { log } = error {
+                tracing::debug!(log, "BPF verifier output");
+            }
+        })?;
         let fast_path = Self {
-            program: Mutex::new(program),
+            attacher: Mutex::new(Attacher::new(
+                program,
+                topology.plan.fast_path.unwrap_or_default(),
+            )),
+            served: Mutex::new((Arc::clone(topology), found.to_vec())),
             control,
             gates: gates.clone(),
             directory: Mutex::new(Directory::new(next_hops, Arc::clone(topology))),
             members: ArcSwap::default(),
             reception: ReceiveModes::default(),
+            is_outdated: AtomicBool::new(false),
         };
         fast_path.serve(topology, found, fabric);
-        fast_path.take_frames(topology, found);
+        fast_path.begin_generation(topology);
+        fast_path.take_frames(topology);
         for (group, its) in gates.iter() {
             its.copy_to(control.gate(group, clock.now()).map_err(LoadError::Share)?);
         }
         Ok(fast_path)
     }
 
-    /// Takes over a new plan. Where it has other interfaces, whatever was taught before is decided anew.
+    /// Applies a new plan. Offloaded flows stay, unless an interface has changed or is gone.
     pub(crate) fn follow(&self, topology: &Arc<Topology>, found: &[Device], fabric: &Fabric) {
-        let members = self.members.load_full();
-        let is_kept = |(interface, device): (&Interface, &Device)| {
-            let member = members.get(&interface.plan.giid);
-            member.is_some_and(|member| match member {
-                Ok(member) => member.place.ifindex() == device.ifindex,
-                Err(_) => self.reception.has_refused(*device),
-            })
+        let mut served = self.served.lock();
+        let (old, old_found) = &*served;
+        let has_its_device = |(interface, device): (&Interface, &Device)| {
+            let now = topology
+                .by_giid(interface.plan.giid)
+                .and_then(|it| found.get(it.port.0));
+            now.is_some_and(|now| now.ifindex == device.ifindex)
         };
-        let are_kept = topology.interfaces.iter().zip(found).all(is_kept);
-        if !are_kept || !self.directory.lock().keeps(topology) {
+        let keeps_flows = old.interfaces.iter().zip(old_found).all(has_its_device)
+            && self.directory.lock().keeps(topology);
+        if !keeps_flows {
+            // No flow has this generation, so none uses a slot while it changes its owner.
+            self.control
+                .set_generation(self.control.generation().wrapping_add(1));
+            self.serve(topology, found, fabric);
+            self.begin_generation(topology);
+        } else if old.interfaces.len() != topology.interfaces.len() {
             self.serve(topology, found, fabric);
         }
-        self.take_frames(topology, found);
+        self.take_frames(topology);
+        *served = (Arc::clone(topology), found.to_vec());
     }
 
-    fn serve(&self, topology: &Arc<Topology>, found: &[Device], fabric: &Fabric) {
-        // Nothing may leave by a device whose place is about to be another one's.
-        let next = self.control.generation().wrapping_add(1);
-        self.control.set_generation(next);
-        let mut program = self.program.lock();
-        let old = self.members.load_full();
-        let kept = |ifindex| found.iter().any(|device| device.ifindex == ifindex);
-        for member in old.values().flatten() {
-            let ifindex = member.place.ifindex();
-            if !kept(ifindex)
-                && let Err(error) = program.detach(ifindex)
-            {
-                tracing::warn!(ifindex, error = %why(&error), "cannot detach the XDP program from a device");
-            }
-        }
-        let interfaces = topology.interfaces.iter().zip(found);
-        let vlans = topology.plan.fast_path.unwrap_or(Vlans::Possible);
-        let attached: Vec<_> = interfaces
-            .map(|(interface, device)| {
-                let attached =
-                    attachment::attach(&mut program, &interface.plan.device, *device, vlans);
-                (interface.plan.giid, attached)
-            })
-            .collect();
-        drop(program);
-        let refused = attached
-            .iter()
-            .zip(found)
-            .filter_map(|((_, attached), device)| {
-                let why = match attached.as_ref().map(DevicePlace::mode) {
-                    Ok(Mode::Driver) => return None,
-                    Ok(Mode::Generic) => "the driver rejected native XDP; using generic XDP",
-                    Err(why) => why,
-                };
-                Some((device.ifindex, why.to_owned()))
-            });
-        self.reception.refuse(refused.collect());
-        // A driver may take redirected frames only since the program is there: so they are asked last.
-        let members = attached.into_iter().map(|(interface, attached)| {
-            let member = attached.map(|place| Attachment::ask(place, fabric.usage(interface)));
-            (interface, member)
-        });
-        self.members.store(Arc::new(members.collect()));
+    fn serve(&self, topology: &Topology, found: &[Device], fabric: &Fabric) {
+        let mut members = self.attacher.lock().update(topology, found);
+        query_egress(&mut members, fabric);
+        self.members.store(Arc::new(members));
+        self.is_outdated.store(true, Ordering::Release);
+    }
+
+    fn begin_generation(&self, topology: &Arc<Topology>) {
         let mut directory = self.directory.lock();
         directory.begin(Arc::clone(topology));
         self.control.set_generation(directory.generation());
+    }
+
+    /// Attaches the TC level's filter to the packet socket of a new `port`.
+    pub(crate) fn filter(&self, port: &dyn Port, device: Device) {
+        let mut sockets = Vec::new();
+        port.poll_fds(&mut sockets);
+        let mut attacher = self.attacher.lock();
+        if let Err(error) = sockets
+            .into_iter()
+            .try_for_each(|it| attacher.program.filter(it))
+        {
+            attacher.disable_tc(device.ifindex, format!("packet socket: {}", why(&error)));
+        }
+    }
+
+    /// Reattaches a TC program that another process has removed.
+    pub(crate) fn repair(&self, fabric: &Fabric) {
+        let served = self.served.lock();
+        let is_changed = self.attacher.lock().reattach_stalled();
+        if is_changed {
+            self.serve(&served.0, &served.1, fabric);
+        }
     }
 
     /// Whether devices still take what is redirected to them (the other end of a virtual one may have changed), and
@@ -184,12 +196,8 @@ impl FastPath {
         drop(directory);
         let old = self.members.load_full();
         let mut members = HashMap::clone(&old);
-        for (interface, member) in &mut members {
-            if let Ok(member) = member {
-                *member = Attachment::ask(member.place, fabric.usage(*interface));
-            }
-        }
-        if members != *old {
+        query_egress(&mut members, fabric);
+        if self.is_outdated.swap(false, Ordering::Acquire) || members != *old {
             // Another plan may have come meanwhile, with members of its own.
             let before = self.members.compare_and_swap(&old, Arc::new(members));
             if Arc::ptr_eq(&before, &old) {
@@ -235,22 +243,35 @@ impl FastPath {
     }
 
     pub(crate) fn flows(&self) -> io::Result<Flows> {
-        self.program.lock().flows()
+        self.attacher.lock().program.flows()
     }
 
-    /// How an interface takes part.
+    /// The first level that forwards frames from an interface.
     pub(crate) fn path(&self, interface: Giid) -> FastPathState {
-        match self.members.load().get(&interface) {
-            Some(Ok(member)) => match (member.place.mode(), member.takes) {
-                (mode, Some(Takes::All)) | (mode @ Mode::Generic, Some(Takes::Generic)) => {
-                    FastPathState::Fast(mode)
-                }
-                (Mode::Driver, Some(Takes::Generic)) | (_, None) => {
-                    FastPathState::Slow("the device does not accept XDP redirects".to_owned())
-                }
-            },
-            Some(Err(why)) => FastPathState::Slow(why.clone()),
-            None => FastPathState::Slow("XDP is not attached to the device".to_owned()),
+        let level = self.member(interface).and_then(|member| match member.xdp {
+            _ if member.is_borrowed => Err("the interface uses the other node's link".to_owned()),
+            Ok(Mode::Driver) if !self.has_redirect_target() => member.tc,
+            xdp => xdp.or(member.tc),
+        });
+        level.map_or_else(FastPathState::Slow, FastPathState::Fast)
+    }
+
+    fn has_redirect_target(&self) -> bool {
+        self.members
+            .load()
+            .values()
+            .flatten()
+            .any(|it| it.xdp_cpus > 0)
+    }
+
+    /// Why flows from or to an interface use TC; empty if XDP carries them.
+    pub(crate) fn tc_reason(&self, interface: Giid) -> String {
+        match self.member(interface) {
+            Ok(Attachment { xdp: Err(reason), .. }) => reason,
+            Ok(Attachment { xdp: Ok(Mode::Driver), xdp_cpus: 0, .. }) => {
+                "flows to this device use TC, because it has a shaper or is not known to accept redirects".to_owned()
+            }
+            Ok(_) | Err(_) => String::new(),
         }
     }
 
@@ -259,13 +280,18 @@ impl FastPath {
         match self.members.load().get(&interface) {
             Some(Ok(member)) => {
                 let place = member.place;
-                self.program.lock().traffic(place).unwrap_or_default()
+                self.attacher
+                    .lock()
+                    .program
+                    .interfaces
+                    .traffic(place)
+                    .unwrap_or_default()
             }
             Some(Err(_)) | None => Traffic::default(),
         }
     }
 
-    /// The XDP map entry for `shortcut`; `None` if its ingress is not attached or no next-hop slot is available.
+    /// The map entry for `entry`; `None` if its ingress is not attached or no next-hop slot is available.
     pub(crate) fn resolve(
         &self,
         entry: &FlowEntry,
@@ -292,15 +318,26 @@ impl FastPath {
         })
     }
 
-    /// The XDP device slot of `interface`, if the program is attached to it.
+    /// The slot of `interface`, if the program is attached to it.
     pub(crate) fn device_place(&self, interface: Giid) -> Option<DevicePlace> {
-        Some(self.member(interface)?.place)
+        Some(self.members.load().get(&interface)?.as_ref().ok()?.place)
     }
 
-    fn member(&self, interface: Giid) -> Option<Attachment> {
-        match self.members.load().get(&interface) {
-            Some(Ok(member)) => Some(*member),
-            Some(Err(_)) | None => None,
+    fn member(&self, interface: Giid) -> Result<Attachment, String> {
+        let member = self.members.load().get(&interface).cloned();
+        member.unwrap_or_else(|| Err("the fast path is not attached to the device".to_owned()))
+    }
+}
+
+/// Updates how each interface can transmit, with one query per device.
+fn query_egress(members: &mut Attachments, fabric: &Fabric) {
+    let mut devices = HashMap::default();
+    for (interface, member) in members {
+        if let Ok(member) = member {
+            member.xdp_cpus = *devices
+                .entry(member.place.ifindex())
+                .or_insert_with(|| member.query_xdp_cpus());
+            member.is_borrowed = fabric.usage(*interface) == Use::Borrowed;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Assigns slots in the XDP next-hop map to neighbours, per configuration generation.
+//! Assigns slots in the next-hop map to neighbours, per configuration generation.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,11 +7,9 @@ use ahash::{HashMap, HashSet};
 use types::Giid;
 use xdp::{NextHop, NextHops, Place};
 
-use super::attachment::Attachment;
-use crate::model::plan::Topology;
+use super::attachment::Attachments;
+use crate::model::plan::{Interface, Topology};
 use crate::neighbors::table::{NeighborKey, NeighborMap};
-
-type Attachments = HashMap<Giid, Result<Attachment, String>>;
 
 /// Places of the neighbours that flows were taught for. A place is given once in a configuration: a flow that was
 /// taught for it must never find another neighbour there. A neighbour has one more for each peer's waypoint behind it, so
@@ -44,13 +42,18 @@ impl Directory {
         }
     }
 
-    /// Goes on with `topology` if its interfaces are those that there were.
+    /// Adopts `topology` if it only adds interfaces or addresses, so that offloaded flows stay valid.
     pub(super) fn keeps(&mut self, topology: &Arc<Topology>) -> bool {
-        let is_same = self.topology.interfaces == topology.interfaces;
-        if is_same {
+        let is_kept = |old: &Interface| {
+            topology
+                .by_giid(old.plan.giid)
+                .is_some_and(|new| forwards_alike(old, new))
+        };
+        let are_kept = self.topology.interfaces.iter().all(is_kept);
+        if are_kept {
             self.topology = Arc::clone(topology);
         }
-        is_same
+        are_kept
     }
 
     /// Begins anew: nothing that was taught before counts.
@@ -134,13 +137,40 @@ impl Directory {
         let interface = self.topology.by_giid(neighbor.interface)?;
         let member = members.get(&neighbor.interface)?.as_ref().ok()?;
         let known = neighbors.get(neighbor)?;
-        Some(NextHop {
+        (!member.is_borrowed).then(|| NextHop {
             egress: member.place,
-            takes: member.takes?,
+            xdp_cpus: member.xdp_cpus,
+            to_peer: waypoint.is_some(),
             dst: known.mac(),
             src: interface.forwarding_mac(neighbor.ip),
             own: interface.mac,
             mtu: interface.plan.mtu,
         })
     }
+}
+
+/// Whether the flows and next hops of `old` are also right for `new`.
+fn forwards_alike(old: &Interface, new: &Interface) -> bool {
+    let facts = |Interface { plan, mac, .. }: &Interface| {
+        let link = (
+            plan.vlan,
+            plan.mtu,
+            *mac,
+            plan.virtual_mac_v4,
+            plan.virtual_mac_v6,
+        );
+        (
+            link,
+            plan.shared,
+            plan.group,
+            plan.source_nat,
+            plan.tenant.clone(),
+        )
+    };
+    facts(old) == facts(new)
+        && old
+            .plan
+            .addresses
+            .iter()
+            .all(|it| new.plan.addresses.contains(it))
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use ahash::HashMap;
 use parking_lot::Mutex;
-use types::MacAddr;
-use xdp::{LoadError, Receiver};
+use types::{Giid, MacAddr};
+use xdp::{LoadError, Mode, Receiver};
 
 use super::FastPath;
-use crate::io::device::{Device, has_vlans, receive_queues, strips_tags};
+use crate::io::device::{Device, has_vlans, receive_queues};
 use crate::model::error::why;
 use crate::model::plan::{Interface, InterfacePlan, Topology};
 
@@ -21,26 +21,8 @@ const LEAST: u32 = 1_024;
 const TRIES: usize = 40;
 const BETWEEN_TRIES: Duration = Duration::from_millis(5);
 
-/// The receive mode of each device, by interface index.
-#[derive(Default)]
-pub(super) struct ReceiveModes {
-    /// Devices whose drivers do not take the program.
-    refused: Mutex<HashMap<u32, String>>,
-    /// Whether frames are taken at the driver.
-    taken: Mutex<HashMap<u32, Result<(), String>>>,
-}
-
-impl ReceiveModes {
-    /// From now on these devices, and no others, are known not to take the program.
-    pub(super) fn refuse(&self, refused: HashMap<u32, String>) {
-        *self.refused.lock() = refused;
-    }
-
-    /// Whether `device` is known not to take the program.
-    pub(super) fn has_refused(&self, device: Device) -> bool {
-        self.refused.lock().contains_key(&device.ifindex)
-    }
-}
+/// By interface index: whether the device has `AF_XDP` sockets, or why not.
+pub(super) type ReceiveModes = Mutex<HashMap<u32, Result<(), String>>>;
 
 impl FastPath {
     /// Sockets at the driver for what the program does not forward, one for each receive queue of `device` that belongs to
@@ -51,11 +33,16 @@ impl FastPath {
         device: Device,
         (worker, workers): (usize, usize),
     ) -> Vec<Receiver> {
-        if device == Device::NONE {
+        if device == Device::NONE
+            || !self
+                .attacher
+                .lock()
+                .expects_native(interface, device.ifindex)
+        {
             return Vec::new();
         }
         let opened = self.open_receivers(interface, device, (worker, workers));
-        let mut taken = self.reception.taken.lock();
+        let mut taken = self.reception.lock();
         let before = taken.get(&device.ifindex);
         let is_known = worker > 0 && before.is_some_and(Result::is_err);
         if !is_known {
@@ -79,12 +66,6 @@ impl FastPath {
         device: Device,
         (worker, workers): (usize, usize),
     ) -> Result<Vec<Receiver>, String> {
-        if let Some(why) = self.reception.refused.lock().get(&device.ifindex) {
-            return Err(why.clone());
-        }
-        if strips_tags(&interface.device) {
-            return Err("VLAN tag stripping cannot be disabled on the device".to_owned());
-        }
         if has_vlans(&interface.device) {
             return Err("VLAN devices on this device need the kernel receive path".to_owned());
         }
@@ -112,7 +93,11 @@ impl FastPath {
     ) -> Result<Option<Receiver>, LoadError> {
         let mut tries = 0..TRIES;
         loop {
-            let opened = self.program.lock().receiver(device.ifindex, queue, frames);
+            let opened = self
+                .attacher
+                .lock()
+                .program
+                .receiver(device.ifindex, queue, frames);
             let is_busy = matches!(&opened, Err(LoadError::Receive(error))
                 if error.raw_os_error() == Some(libc::EBUSY));
             if !is_busy || tries.next().is_none() {
@@ -122,42 +107,38 @@ impl FastPath {
         }
     }
 
-    /// Says whose frames are taken: those of the interfaces of `topology`, on the devices that take the program.
-    pub(crate) fn take_frames(&self, topology: &Topology, found: &[Device]) {
-        self.take_for(topology, found, macs);
-    }
-
-    /// Lets all frames come through the kernel, until they are taken again.
-    pub(crate) fn leave_frames(&self, topology: &Topology, found: &[Device]) {
-        self.take_for(topology, found, |_| [MacAddr::ZERO; 3]);
-    }
-
-    fn take_for(
-        &self,
-        topology: &Topology,
-        found: &[Device],
-        macs: impl Fn(&Interface) -> [MacAddr; 3],
-    ) {
-        let mut program = self.program.lock();
-        for (interface, device) in topology.interfaces.iter().zip(found) {
-            let is_member = self.member(interface.plan.giid).is_some();
-            if is_member && let Err(error) = program.take_for(device.ifindex, macs(interface)) {
-                tracing::warn!(
-                    device = interface.plan.device,
-                    error = %why(&error),
-                    "cannot enable AF_XDP receive"
-                );
+    /// Sends the unmatched frames of interfaces with native XDP to the `AF_XDP` sockets.
+    pub(crate) fn take_frames(&self, topology: &Topology) {
+        let program = &mut self.attacher.lock().program;
+        let members = self.members.load();
+        for interface in &topology.interfaces {
+            let Some(Ok(member)) = members.get(&interface.plan.giid) else {
+                continue;
+            };
+            if member.xdp != Ok(Mode::Driver) {
+                program.leave(member.place);
+            } else if let Err(error) = program.take_for(member.place, macs(interface)) {
+                tracing::warn!(device = member.device, error = %why(&error), "cannot enable AF_XDP receive");
             }
         }
     }
 
-    /// Whether session processors take frames of the device `ifindex` at the driver, or why not.
-    pub(crate) fn taken(&self, ifindex: u32) -> Result<(), String> {
-        if let Some(why) = self.reception.refused.lock().get(&ifindex) {
-            return Err(why.clone());
+    /// Sends all unmatched frames to the packet sockets, until the next [`Self::take_frames`].
+    pub(crate) fn leave_frames(&self) {
+        let program = &mut self.attacher.lock().program;
+        for member in self.members.load().values().flatten() {
+            program.leave(member.place);
         }
-        let known = self.reception.taken.lock().get(&ifindex).cloned();
-        known.unwrap_or_else(|| Err("XDP is not attached to the device".to_owned()))
+    }
+
+    /// Whether an interface receives through `AF_XDP`, or why not.
+    pub(crate) fn taken(&self, interface: Giid) -> Result<(), String> {
+        let member = self.member(interface)?;
+        if member.xdp? != Mode::Driver {
+            return Err("the driver rejected native XDP; using generic XDP".to_owned());
+        }
+        let known = self.reception.lock().get(&member.place.ifindex()).cloned();
+        known.unwrap_or_else(|| Err("the device has no AF_XDP socket".to_owned()))
     }
 }
 

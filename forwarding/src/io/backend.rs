@@ -12,7 +12,7 @@ use types::net::solicited_node;
 use crate::io::device;
 use crate::io::device::{Device, DeviceError, LinkState};
 use crate::io::port::{Fanout, PnetPort, Port, RawSocket};
-use crate::model::plan::{InterfacePlan, PortKind};
+use crate::model::plan::{InterfacePlan, Plan, PortKind};
 
 /// The host's network devices.
 pub trait Devices: Send + Sync {
@@ -21,6 +21,9 @@ pub trait Devices: Send + Sync {
 
     /// The device that an interface has now, if there is one. Takes nothing from the kernel.
     fn now(&self, plan: &InterfacePlan) -> Option<Device>;
+
+    /// Restores the devices that left the running `plan`, and corrects the settings of the others.
+    fn maintain(&self, _plan: &Plan) {}
 
     /// Whether the kernel has an address of the interface's by now: then it may answer for it, or end sessions there.
     fn contradicts(&self, _plan: &InterfacePlan) -> Option<DeviceError> {
@@ -44,8 +47,10 @@ pub trait Devices: Send + Sync {
 }
 
 /// The devices of this host, or of the network namespace we run in.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct HostDevices;
+#[derive(Debug, Default)]
+pub struct HostDevices {
+    upkeep: parking_lot::Mutex<device::Upkeep>,
+}
 
 impl Devices for HostDevices {
     fn prepare(&self, plan: &InterfacePlan) -> Result<Device, DeviceError> {
@@ -54,6 +59,10 @@ impl Devices for HostDevices {
 
     fn now(&self, plan: &InterfacePlan) -> Option<Device> {
         device::now(plan)
+    }
+
+    fn maintain(&self, plan: &Plan) {
+        self.upkeep.lock().run(plan);
     }
 
     fn contradicts(&self, plan: &InterfacePlan) -> Option<DeviceError> {

@@ -17,8 +17,8 @@ pub struct Plan {
     pub workers: usize,
     /// What carries the frames.
     pub port: PortKind,
-    /// What the fast path has to expect; `None`: there is to be none.
-    pub fast_path: Option<Vlans>,
+    /// `None` disables the fast path.
+    pub fast_path: Option<FastPathPreference>,
     /// The network-interfaces, in any order.
     pub interfaces: Vec<InterfacePlan>,
     /// Tenants, services, access policies, service-routes.
@@ -31,13 +31,18 @@ pub struct Plan {
     pub limits: types::SessionLimits,
 }
 
-/// Whether frames with VLAN tags reach the devices.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Vlans {
-    /// They may: the fast path keeps off devices where it would not see the tags.
-    Possible,
-    /// The operator says that none does.
-    Absent,
+/// How the fast path level of a device is chosen. TC is the fallback of every choice.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum FastPathPreference {
+    /// Native XDP where it costs no offloads.
+    #[default]
+    Auto,
+    /// Native XDP wherever the driver has it.
+    Xdp,
+    /// TC only.
+    Tc,
+    /// Native or generic XDP, also on devices that hide VLAN tags, unless they are trunks.
+    Untagged,
 }
 
 /// One network-interface.

@@ -1,24 +1,21 @@
-//! Installs a flow in the XDP maps after egress.
+//! Installs a flow in the fast path's maps after egress.
 
 use session::table::Hit;
 
 use super::{Packet, Pipeline};
 use crate::fast_path::FlowEntry;
-use crate::io::port::Offload;
+
 use crate::neighbors::table::NeighborKey;
 use crate::state::offload::{groups, waypoint};
 use crate::state::outbox::{Outbox, Stage};
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// A packet of a session has been sent on as it came: the next ones need nobody to think about them.
+    /// Offloads the flow of a forwarded packet, if the session table allows it.
     pub(super) fn offload_flow(&mut self, packet: &Packet<'_>, hit: Hit) {
         let Some(generation) = self.env.generation else {
             return;
         };
-        // The fast path leaves frames whose checksum is missing to us: no use in teaching their flow.
-        let plain = packet.offload == Offload::None
-            && packet.ip.fragment.is_none()
-            && packet.stage != Stage::Hairpin;
+        let plain = packet.ip.fragment.is_none() && packet.stage != Stage::Hairpin;
         if !plain || !self.state.table.offload_flow(hit, generation) {
             return;
         }

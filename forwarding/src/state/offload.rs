@@ -1,4 +1,4 @@
-//! Keeps the XDP maps in step with the session table: offloads replicated sessions and evicts
+//! Keeps the BPF maps in step with the session table: offloads replicated sessions and evicts
 //! invalid flows.
 
 use std::net::IpAddr;

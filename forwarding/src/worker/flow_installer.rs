@@ -1,4 +1,4 @@
-//! Collects a shard's flow entries and writes them to the XDP maps once per turn.
+//! Collects a shard's flow entries and writes them to the BPF maps once per turn.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::fast_path::{FastPath, FlowEntry};
 use crate::model::error::why;
 use crate::state::shared::Shared;
 
-/// Writes one worker's flows to the XDP maps.
+/// Writes one worker's flows to the BPF maps.
 pub(crate) struct FlowInstaller {
     flows: Flows,
     shared: Arc<Shared>,
@@ -81,7 +81,7 @@ impl FlowInstaller {
         }
         let result = self.flows.flush();
         if let (Err(error), false) = (&result, self.refused) {
-            tracing::warn!(error = %why(error), "cannot install more flows in the XDP maps");
+            tracing::warn!(error = %why(error), "cannot install more flows in the BPF maps");
         }
         self.refused = result.is_err();
     }

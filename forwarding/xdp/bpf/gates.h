@@ -1,20 +1,16 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR Apache-2.0 */
-/* For which redundancy groups this node forwards. */
+/* The epoch fences. */
 #pragma once
 
-#include <linux/bpf.h>
-#include <bpf/bpf_helpers.h>
+#include "maps.h"
 
-#include "fast_path.h"
-
-/* A node that stands still cannot say that another one has taken over: so an epoch counts for a while only. */
+/* A stopped process cannot close its fence, so an epoch is a lease. */
 static __always_inline int is_open(const struct gate *gate, __u64 time)
 {
 	return gate->epoch && time < gate->until;
 }
 
-/* For any group. */
-static __always_inline int forwards(const struct control *now, __u64 time)
+static __always_inline int any_is_open(const struct control *now, __u64 time)
 {
 #pragma unroll
 	for (int group = 0; group < GROUPS; group++)
@@ -23,13 +19,14 @@ static __always_inline int forwards(const struct control *now, __u64 time)
 	return 0;
 }
 
-/* A packet is forwarded: the film of a takeover ends with the first one. */
+/* Records the first packet of an epoch, for the failover timeline. */
 static __always_inline void note_first(struct gate *gate)
 {
 	__u64 epoch = gate->epoch;
 
 	if (gate->first_epoch != epoch) {
 		gate->first_at = bpf_ktime_get_ns();
-		gate->first_epoch = epoch;
+		/* The exchange orders the two stores on every architecture. */
+		__sync_lock_test_and_set(&gate->first_epoch, epoch);
 	}
 }

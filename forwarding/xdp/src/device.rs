@@ -1,49 +1,45 @@
-//! The slot, attach mode and redirect capability of a device.
+//! The identity of an interface in the maps, and the hooks that forward its frames.
 
-/// A device that takes part.
+use types::VlanId;
+
+/// An interface: one VLAN of a device, with its slot in the maps.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct DevicePlace {
     pub(crate) ifindex: u32,
-    pub(crate) number: u8,
-    pub(crate) mode: Mode,
+    pub(crate) vlan: VlanId,
+    pub(crate) slot: u16,
 }
 
 impl DevicePlace {
-    /// The kernel's number for the device.
+    /// The device's interface index.
     pub const fn ifindex(&self) -> u32 {
         self.ifindex
     }
 
-    /// How the program stands there.
-    pub const fn mode(&self) -> Mode {
-        self.mode
+    /// The interface's VLAN.
+    pub const fn vlan(&self) -> VlanId {
+        self.vlan
     }
 }
 
-/// The XDP attach mode: native or generic.
+/// A kernel hook at which the fast path runs.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Mode {
-    /// In the driver, before the kernel has made anything of a frame.
+    /// Native XDP, in the driver.
     Driver,
-    /// Behind the driver, on the kernel's own buffers: slower, on every device.
+    /// Generic XDP, on an skb.
     Generic,
+    /// TC ingress, after GRO.
+    Tc,
 }
 
 impl Mode {
-    /// The word operators read.
+    /// The name in status output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Driver => "xdp",
             Self::Generic => "xdp-generic",
+            Self::Tc => "tc",
         }
     }
-}
-
-/// What the program may send to a device.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Takes {
-    /// Frames from everywhere.
-    All,
-    /// Those that came in with [`Mode::Generic`]. Others would vanish there, so they go to a session processor.
-    Generic,
 }

@@ -1,7 +1,4 @@
-//! Checks whether a device accepts `XDP_REDIRECT` frames.
-//!
-//! Most drivers do once a program is attached. A veth silently drops them until its peer is ready,
-//! so the generic netlink family `netdev` (Linux 6.3) is queried before redirecting.
+//! Netlink queries for a device's XDP features and queueing discipline.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -12,6 +9,8 @@ use nix::sys::socket::{
 };
 use nix::sys::time::{TimeVal, TimeValLike};
 
+/// `NETDEV_XDP_ACT_REDIRECT`.
+const REDIRECTS: u64 = 2;
 /// `NETDEV_XDP_ACT_NDO_XMIT`.
 const TAKES_REDIRECTED: u64 = 4;
 
@@ -29,45 +28,56 @@ const ERROR: u16 = 2;
 /// Of a netlink message, and of a generic one behind it.
 const HEADERS: usize = 16 + 4;
 
-/// What the kernel says of a device.
+/// What a driver supports in native XDP.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Redirects {
-    /// It takes redirected frames.
-    Taken,
-    /// It would throw them away.
-    Refused,
-    /// The kernel is too old to say.
-    Unknown,
+pub struct XdpFeatures {
+    /// A program on the device can redirect frames.
+    pub redirects: bool,
+    /// The device transmits redirected frames. Many drivers need a program attached for that, and
+    /// a veth needs GRO or a program on its peer.
+    pub is_target: bool,
 }
 
-/// Asks the kernel about the device `ifindex`.
-pub fn takes_redirected(ifindex: u32) -> io::Result<Redirects> {
-    let kernel = connect()?;
+/// Queries the generic netlink family `netdev`. Fails before Linux 6.3.
+pub fn xdp_features(ifindex: u32) -> io::Result<XdpFeatures> {
+    let kernel = connect(SockProtocol::NetlinkGeneric)?;
     let family = ask(
         &kernel,
         (CONTROLLER, GET_FAMILY),
         (FAMILY_NAME, b"netdev\0"),
         FAMILY_ID,
-    );
-    let family = match family {
-        Ok(id) => id,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Redirects::Unknown),
-        Err(error) => return Err(error),
-    };
+    )?;
     let family = u16::try_from(family).map_err(io::Error::other)?;
     let device = (IFINDEX, &ifindex.to_ne_bytes()[..]);
     let features = ask(&kernel, (family, GET_DEVICE), device, XDP_FEATURES)?;
-    Ok(if features & TAKES_REDIRECTED == 0 {
-        Redirects::Refused
-    } else {
-        Redirects::Taken
+    Ok(XdpFeatures {
+        redirects: features & REDIRECTS != 0,
+        is_target: features & TAKES_REDIRECTED != 0,
     })
 }
 
-fn connect() -> io::Result<OwnedFd> {
+/// Whether the root qdisc of a device is one that limits or delays traffic.
+pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
+    const SHAPERS: [&[u8]; 5] = [b"cake\0", b"hfsc\0", b"htb\0", b"netem\0", b"tbf\0"];
+    // `struct nlmsghdr` and `struct ifinfomsg`.
+    let request = [
+        &32_u32.to_ne_bytes()[..],
+        &libc::RTM_GETLINK.to_ne_bytes(),
+        &REQUEST.to_ne_bytes(),
+        &[0; 12],
+        &ifindex.to_ne_bytes(),
+        &[0; 8],
+    ]
+    .concat();
+    let reply = exchange(&connect(SockProtocol::NetlinkRoute)?, &request)?;
+    let attributes = reply.get(request.len()..).unwrap_or_default();
+    Ok(find(attributes, libc::IFLA_QDISC).is_some_and(|kind| SHAPERS.contains(&kind)))
+}
+
+fn connect(protocol: SockProtocol) -> io::Result<OwnedFd> {
     let (family, kind) = (AddressFamily::Netlink, SockType::Raw);
-    let generic = SockProtocol::NetlinkGeneric;
-    let kernel = socket(family, kind, SockFlag::SOCK_CLOEXEC, generic)?;
+
+    let kernel = socket(family, kind, SockFlag::SOCK_CLOEXEC, protocol)?;
     setsockopt(&kernel, sockopt::ReceiveTimeout, &TimeVal::seconds(1))?;
     Ok(kernel)
 }
@@ -79,17 +89,21 @@ fn ask(
     (attribute, value): (u16, &[u8]),
     wanted: u16,
 ) -> io::Result<u64> {
-    let question = message(family, command, attribute, value)?;
-    send(kernel.as_raw_fd(), &question, MsgFlags::empty())?;
-    let mut answer = [0; 8192];
-    let length = recv(kernel.as_raw_fd(), &mut answer, MsgFlags::empty())?;
-    let answer = answer.get(..length).unwrap_or_default();
-    if half(answer, 4) == Some(ERROR) {
-        let code = word(answer, 16).unwrap_or_default().cast_signed();
+    let reply = exchange(kernel, &message(family, command, attribute, value)?)?;
+    let attributes = reply.get(HEADERS..).unwrap_or_default();
+    number(attributes, wanted).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+fn exchange(kernel: &OwnedFd, request: &[u8]) -> io::Result<Vec<u8>> {
+    send(kernel.as_raw_fd(), request, MsgFlags::empty())?;
+    let mut reply = vec![0; 8192];
+    let length = recv(kernel.as_raw_fd(), &mut reply, MsgFlags::empty())?;
+    reply.truncate(length);
+    if half(&reply, 4) == Some(ERROR) {
+        let code = word(&reply, 16).unwrap_or_default().cast_signed();
         return Err(io::Error::from_raw_os_error(code.saturating_neg()));
     }
-    let attributes = answer.get(HEADERS..).unwrap_or_default();
-    number(attributes, wanted).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    Ok(reply)
 }
 
 fn message(family: u16, command: u8, attribute: u16, value: &[u8]) -> io::Result<Vec<u8>> {
@@ -110,16 +124,21 @@ fn message(family: u16, command: u8, attribute: u16, value: &[u8]) -> io::Result
 }
 
 /// The attribute `wanted` among `attributes`, of two, four or eight bytes.
-fn number(mut attributes: &[u8], wanted: u16) -> Option<u64> {
+fn number(attributes: &[u8], wanted: u16) -> Option<u64> {
+    let value = find(attributes, wanted)?;
+    match *value {
+        [a, b] => Some(u64::from(u16::from_ne_bytes([a, b]))),
+        [a, b, c, d] => Some(u64::from(u32::from_ne_bytes([a, b, c, d]))),
+        _ => value.first_chunk().map(|value| u64::from_ne_bytes(*value)),
+    }
+}
+
+fn find(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     loop {
         let length = usize::from(half(attributes, 0)?);
         let value = attributes.get(4..length)?;
         if half(attributes, 2)? & 0x3fff == wanted {
-            return match *value {
-                [a, b] => Some(u64::from(u16::from_ne_bytes([a, b]))),
-                [a, b, c, d] => Some(u64::from(u32::from_ne_bytes([a, b, c, d]))),
-                _ => value.first_chunk().map(|value| u64::from_ne_bytes(*value)),
-            };
+            return Some(value);
         }
         attributes = attributes.get(length.next_multiple_of(4)..)?;
     }

@@ -1,30 +1,30 @@
-//! A flow entry and its encoding in the XDP maps.
+//! A flow entry and its encoding in the maps.
 
 use core::time::Duration;
 use std::net::IpAddr;
 
-use types::{FlowKey, GroupId, MacAddr, Protocol};
+use types::{FlowKey, GroupId, MacAddr};
 
-use crate::device::{DevicePlace, Mode};
-use crate::layout::{Decision, Flow4, Flow6, GENERIC, Key4, Key6, TRANSLATES};
+use crate::device::DevicePlace;
+use crate::layout::{Decision, Flow4, Flow6, Key4, Key6, RawKey};
 use crate::next_hops::Place;
 
 /// The forwarding entry for one direction of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Flow {
-    /// The device that it comes in by.
+    /// The ingress interface.
     pub ingress: DevicePlace,
-    /// Whom its frames are for.
+    /// The destination MAC address of arriving frames.
     pub mac: MacAddr,
     /// As it arrives.
     pub arrives: FlowKey,
     /// As it leaves; of the same family and protocol.
     pub leaves: FlowKey,
-    /// Whom it leaves to.
+    /// The slot of its next hop.
     pub next_hop: Place,
     /// See [`crate::Control::set_generation`].
     pub generation: u16,
-    /// Whose gates it passes.
+    /// The groups whose epoch fences apply.
     pub groups: Groups,
 }
 
@@ -67,146 +67,65 @@ pub(crate) enum Key {
 impl Key {
     /// `None` for a key of two families, which no packet has.
     pub(crate) fn new(ingress: DevicePlace, key: &FlowKey) -> Option<Self> {
-        let place = ingress.ifindex << 8 | u32::from(key.protocol.0);
-        let (src_port, dst_port) = (key.src.port.to_be_bytes(), key.dst.port.to_be_bytes());
         match (key.src.ip, key.dst.ip) {
-            (IpAddr::V4(src), IpAddr::V4(dst)) => Some(Self::V4(Key4 {
-                src: src.octets(),
-                dst: dst.octets(),
-                src_port,
-                dst_port,
-                place,
-            })),
-            (IpAddr::V6(src), IpAddr::V6(dst)) => Some(Self::V6(Key6 {
-                src: src.octets(),
-                dst: dst.octets(),
-                src_port,
-                dst_port,
-                place,
-            })),
+            (IpAddr::V4(src), IpAddr::V4(dst)) => Some(Self::V4(raw_key(
+                ingress,
+                key,
+                [src.octets(), dst.octets()],
+            ))),
+            (IpAddr::V6(src), IpAddr::V6(dst)) => Some(Self::V6(raw_key(
+                ingress,
+                key,
+                [src.octets(), dst.octets()],
+            ))),
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => None,
         }
     }
 }
 
+fn raw_key<A>(ingress: DevicePlace, key: &FlowKey, addresses: [A; 2]) -> RawKey<A> {
+    RawKey {
+        ifindex: ingress.ifindex,
+        vlan: ingress.vlan.0,
+        protocol: key.protocol.0,
+        is_v6: key.src.ip.is_ipv6().into(),
+        ports: ports(key),
+        addresses,
+    }
+}
+
+const fn ports(key: &FlowKey) -> [[u8; 2]; 2] {
+    [key.src.port.to_be_bytes(), key.dst.port.to_be_bytes()]
+}
+
 impl Flow {
     /// `None` for a flow that would change its family.
     pub(crate) fn entry(&self) -> Option<Entry> {
-        let head = Decision {
-            next_hop: self.next_hop.0,
-            generation: self.generation,
-            l3_change: self.l3_change(),
-            l4_change: self.l4_change(),
-            mac: self.mac.0,
-            place: self.ingress.number,
-            flags: self.flags(),
-            src_port: self.leaves.src.port.to_be_bytes(),
-            dst_port: self.leaves.dst.port.to_be_bytes(),
-            ..Decision::default()
-        };
-        match (
-            Key::new(self.ingress, &self.arrives)?,
-            self.leaves.src.ip,
-            self.leaves.dst.ip,
-        ) {
-            (Key::V4(key), IpAddr::V4(src), IpAddr::V4(dst)) => Some(Entry::V4(
-                key,
-                Flow4 {
-                    head,
-                    src: src.octets(),
-                    dst: dst.octets(),
-                },
-            )),
-            (Key::V6(key), IpAddr::V6(src), IpAddr::V6(dst)) => Some(Entry::V6(
-                key,
-                Flow6 {
-                    head,
-                    src: src.octets(),
-                    dst: dst.octets(),
-                },
-            )),
-            (Key::V4(_) | Key::V6(_), IpAddr::V4(_) | IpAddr::V6(_), _) => None,
-        }
-    }
-
-    fn flags(&self) -> u8 {
-        let translates = if self.arrives == self.leaves {
-            0
-        } else {
-            TRANSLATES
-        };
-        let generic = match self.ingress.mode {
-            Mode::Driver => 0,
-            Mode::Generic => GENERIC,
-        };
         let Groups {
             ingress,
             owner,
             egress,
         } = self.groups;
-        translates | generic | ingress.place() << 2 | owner.place() << 4 | egress.place() << 6
-    }
-
-    /// Addresses, and a TTL that is one less: it is the upper byte of its word.
-    fn l3_change(&self) -> u16 {
-        let mut change = Change::default();
-        change.addresses(self);
-        change.word([1, 0], [0, 0]);
-        change.folded()
-    }
-
-    /// Addresses and ports, except where the transport's sum does not cover them.
-    fn l4_change(&self) -> u16 {
-        let mut change = Change::default();
-        if self.arrives.protocol != Protocol::ICMP {
-            change.addresses(self);
-        }
-        change.word(port(self.arrives.src.port), port(self.leaves.src.port));
-        change.word(port(self.arrives.dst.port), port(self.leaves.dst.port));
-        change.folded()
-    }
-}
-
-const fn port(port: u16) -> [u8; 2] {
-    port.to_be_bytes()
-}
-
-/// RFC 1624's `~m + m'` over all words that change, in the byte order of memory, as the program adds them.
-#[derive(Clone, Copy, Debug, Default)]
-struct Change(u32);
-
-impl Change {
-    fn word(&mut self, old: [u8; 2], new: [u8; 2]) {
-        let (old, new) = (u16::from_ne_bytes(old), u16::from_ne_bytes(new));
-        if old != new {
-            self.0 += u32::from(!old) + u32::from(new);
-        }
-    }
-
-    fn addresses(&mut self, flow: &Flow) {
-        for (old, new) in [
-            (flow.arrives.src.ip, flow.leaves.src.ip),
-            (flow.arrives.dst.ip, flow.leaves.dst.ip),
-        ] {
-            match (old, new) {
-                (IpAddr::V4(old), IpAddr::V4(new)) => self.bytes(&old.octets(), &new.octets()),
-                (IpAddr::V6(old), IpAddr::V6(new)) => self.bytes(&old.octets(), &new.octets()),
-                (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => {}
+        let head = Decision {
+            groups: (ingress.place() | owner.place() << 2 | egress.place() << 4).into(),
+            next_hop: self.next_hop.0,
+            generation: self.generation,
+            mac: self.mac.0,
+            interface: self.ingress.slot,
+            ports: ports(&self.leaves),
+            ..Decision::default()
+        };
+        match (
+            Key::new(self.ingress, &self.arrives)?,
+            Key::new(self.ingress, &self.leaves)?,
+        ) {
+            (Key::V4(key), Key::V4(leaves)) => {
+                Some(Entry::V4(key, Flow4::new(&key, head, leaves.addresses)))
             }
+            (Key::V6(key), Key::V6(leaves)) => {
+                Some(Entry::V6(key, Flow6::new(&key, head, leaves.addresses)))
+            }
+            (Key::V4(_), Key::V6(_)) | (Key::V6(_), Key::V4(_)) => None,
         }
-    }
-
-    fn bytes(&mut self, old: &[u8], new: &[u8]) {
-        let (old, _) = old.as_chunks::<2>();
-        let (new, _) = new.as_chunks::<2>();
-        for (old, new) in old.iter().zip(new) {
-            self.word(*old, *new);
-        }
-    }
-
-    fn folded(self) -> u16 {
-        let once = (self.0 & 0xffff) + (self.0 >> 16);
-        let twice = (once & 0xffff) + (once >> 16);
-        u16::try_from(twice).unwrap_or(u16::MAX)
     }
 }

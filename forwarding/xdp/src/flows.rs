@@ -23,7 +23,7 @@ const LISTED: usize = 4096;
 
 /// Why the program does not know a flow.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot offload {lost} flows to XDP")]
+#[error("cannot offload {lost} flows to the kernel")]
 pub struct FlowsError {
     /// How many.
     pub lost: usize,
@@ -126,12 +126,14 @@ impl Flows {
     /// packets and comes in by one of `devices` is left to its session processor, which will take it back with its counters.
     /// Returns how many were removed.
     pub fn sweep(&mut self, generation: u16, devices: &[u32]) -> io::Result<usize> {
-        let keeps = |decision: &Decision, place: u32| {
-            let is_counted = decision.packets > 0 && devices.contains(&(place >> 8));
+        let keeps = |decision: &Decision, ifindex: u32| {
+            let is_counted = decision.packets > 0 && devices.contains(&ifindex);
             decision.generation == generation || is_counted
         };
-        let four = self.four.sweep(|key, flow| keeps(&flow.head, key.place))?;
-        let six = self.six.sweep(|key, flow| keeps(&flow.head, key.place))?;
+        let four = self
+            .four
+            .sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
+        let six = self.six.sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
         Ok(four + six)
     }
 

@@ -1,125 +1,125 @@
-//! Map layouts shared with the XDP program. They mirror `bpf/fast_path.h`.
+//! Map layouts shared with the programs. `bpf/fast_path.h` documents the fields.
 #![expect(unsafe_code, reason = "aya wants a promise that these are plain bytes")]
 
-/// Devices that can take part.
-pub(crate) const PLACES: u16 = 64;
-/// Receive queues of a device of which session processors take frames at the driver.
+pub(crate) const INTERFACES: u16 = 8192;
+pub(crate) const XSK_DEVICES: u16 = 64;
 pub(crate) const QUEUES: u16 = 64;
-/// Neighbours that sessions leave to, at once.
 pub(crate) const NEXT_HOPS: u16 = 16384;
-
-/// Flows that one run of the program `recall` takes back.
 pub(crate) const RECALLS: usize = 48;
 
-/// Words of a redundancy group's gate.
+/// 32-bit words in `struct next_hop`.
+pub(crate) const NEXT_HOP_WORDS: usize = 10;
+/// 64-bit words in `struct gate`.
 pub(crate) const GATE: usize = 5;
-/// Words that hold for all flows: the generation, and the gates.
+/// 64-bit words in `struct control`.
 pub(crate) const CONTROL: usize = 1 + types::MAX_GROUPS * GATE;
 
-/// The packet leaves with other addresses or ports than it came with.
-pub(crate) const TRANSLATES: u8 = 1;
-/// It comes in behind the driver, in a buffer of the kernel's, which every device takes.
-pub(crate) const GENERIC: u8 = 2;
+pub(crate) const HOOK_NATIVE: u32 = 1;
+pub(crate) const HOOK_GENERIC: u32 = 2;
+pub(crate) const HOOK_TC: u32 = 4;
+pub(crate) const MAX_MISSED: u32 = 8;
 
-/// A flow over IPv4 as it arrives; addresses and ports in network order.
+/// `struct key`, with an address type `A`. Ports and addresses are in network order.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
-pub(crate) struct Key4 {
-    pub(crate) src: [u8; 4],
-    pub(crate) dst: [u8; 4],
-    pub(crate) src_port: [u8; 2],
-    pub(crate) dst_port: [u8; 2],
-    pub(crate) place: u32,
+pub(crate) struct RawKey<A> {
+    pub(crate) ifindex: u32,
+    pub(crate) vlan: u16,
+    pub(crate) protocol: u8,
+    pub(crate) is_v6: u8,
+    pub(crate) ports: [[u8; 2]; 2],
+    pub(crate) addresses: [A; 2],
 }
 
-/// A flow over IPv6 as it arrives.
+/// `struct flow`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
-pub(crate) struct Key6 {
-    pub(crate) src: [u8; 16],
-    pub(crate) dst: [u8; 16],
-    pub(crate) src_port: [u8; 2],
-    pub(crate) dst_port: [u8; 2],
-    pub(crate) place: u32,
+pub(crate) struct RawFlow<A> {
+    pub(crate) head: Decision,
+    pub(crate) addresses: [A; 2],
 }
 
-/// What was decided about a flow, and what the program counts of it.
+pub(crate) type Key4 = RawKey<[u8; 4]>;
+pub(crate) type Key6 = RawKey<[u8; 16]>;
+pub(crate) type Flow4 = RawFlow<[u8; 4]>;
+pub(crate) type Flow6 = RawFlow<[u8; 16]>;
+
+/// The part of `struct flow` that is the same for both families.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct Decision {
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
     pub(crate) seen: u32,
+    pub(crate) check: u16,
+    pub(crate) groups: u16,
     pub(crate) next_hop: u16,
     pub(crate) generation: u16,
-    pub(crate) l3_change: u16,
-    pub(crate) l4_change: u16,
     pub(crate) mac: [u8; 6],
-    pub(crate) place: u8,
-    pub(crate) flags: u8,
-    pub(crate) src_port: [u8; 2],
-    pub(crate) dst_port: [u8; 2],
+    pub(crate) interface: u16,
+    pub(crate) ports: [[u8; 2]; 2],
 }
 
-/// A decision with the addresses that packets leave with.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+impl<A> RawFlow<A>
+where
+    Self: Plain,
+    RawKey<A>: Plain,
+{
+    /// The value for `key`, with its check field set. `head.check` must be 0.
+    pub(crate) fn new(key: &RawKey<A>, head: Decision, addresses: [A; 2]) -> Self {
+        let mut flow = Self { head, addresses };
+        let decision = flow.bytes().get(std::mem::offset_of!(Decision, check)..);
+        let sum = digest(digest(0, key.bytes()), decision.unwrap_or_default());
+        flow.head.check = (sum >> 16) as u16;
+        flow
+    }
+}
+
+/// Continues the digest `sum` over `bytes`, as `digest` in `bpf/sums.h` does.
+pub(crate) fn digest(sum: u32, bytes: &[u8]) -> u32 {
+    bytes.as_chunks().0.iter().fold(sum, |sum, word| {
+        sum.wrapping_add(u32::from_ne_bytes(*word))
+            .wrapping_mul(0x9e37_79b1)
+    })
+}
+
+/// `struct next_hop` without its first and last field.
+#[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
-pub(crate) struct Flow4 {
-    pub(crate) head: Decision,
-    pub(crate) src: [u8; 4],
-    pub(crate) dst: [u8; 4],
+pub(crate) struct RawNextHop {
+    pub(crate) ifindex: u32,
+    pub(crate) mtu: u16,
+    pub(crate) macs: [[u8; 6]; 3],
+    pub(crate) interface: u16,
+    pub(crate) vlan: u16,
+    pub(crate) xdp_cpus: u16,
+    pub(crate) to_peer: u16,
 }
 
-/// The same over IPv6.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-#[repr(C)]
-pub(crate) struct Flow6 {
-    pub(crate) head: Decision,
-    pub(crate) src: [u8; 16],
-    pub(crate) dst: [u8; 16],
-}
-
-/// The order to take a flow back, and afterwards what was counted of it.
+/// `struct recall`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct Recall {
-    /// A [`Key4`] lies in its first bytes.
-    key: Key6,
-    is_six: u32,
+    key: [[u8; 4]; 11],
     pub(crate) seen: u32,
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
 }
 
-impl From<Key4> for Recall {
-    fn from(key: Key4) -> Self {
-        let ([a, b], [c, d]) = (key.src_port, key.dst_port);
-        let words = [key.src, key.dst, [a, b, c, d], key.place.to_ne_bytes()];
-        let mut order = Self::default();
-        order.key.src.copy_from_slice(words.as_flattened());
-        order
-    }
-}
-
-impl From<Key6> for Recall {
-    fn from(key: Key6) -> Self {
-        Self {
-            key,
-            is_six: 1,
-            ..Self::default()
+impl<A> From<RawKey<A>> for Recall
+where
+    RawKey<A>: Plain,
+{
+    fn from(key: RawKey<A>) -> Self {
+        let mut request = Self::default();
+        for (to, from) in request.key.iter_mut().zip(key.bytes().as_chunks().0) {
+            *to = *from;
         }
+        request
     }
 }
 
-/// A cell of the traffic between two devices.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-#[repr(C)]
-pub(crate) struct Cell {
-    pub(crate) packets: u64,
-    pub(crate) bytes: u64,
-}
-
-/// How session processors take frames of a device at the driver.
+/// `struct row`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct Row {
@@ -129,15 +129,19 @@ pub(crate) struct Row {
 }
 
 /// Marks types whose every bit pattern is a value and that have no padding.
-pub(crate) trait Plain: Copy + Default {}
+pub(crate) trait Plain: Copy + Default {
+    fn bytes(&self) -> &[u8] {
+        // SAFETY: the types below have no padding, so all their bytes are initialised.
+        unsafe { std::slice::from_raw_parts(std::ptr::from_ref(self).cast(), size_of::<Self>()) }
+    }
+}
 impl Plain for Key4 {}
 impl Plain for Key6 {}
 impl Plain for Flow4 {}
 impl Plain for Flow6 {}
+impl Plain for RawNextHop {}
 impl Plain for Recall {}
 
-// SAFETY: two integers of eight bytes, no padding, any bits are a value.
-unsafe impl aya::Pod for Cell {}
 // SAFETY: 4 + 18 + 2 bytes, no padding, any bits are a value.
 unsafe impl aya::Pod for Row {}
 
@@ -145,14 +149,14 @@ unsafe impl aya::Pod for Row {}
 mod tests {
     use super::*;
 
-    /// The sizes that the C compiler gave the same structures: no padding, on either side.
     #[test]
-    fn structures_are_as_large_as_the_programs() {
-        assert_eq!(size_of::<Key4>(), 16);
-        assert_eq!(size_of::<Key6>(), 40);
+    fn structures_have_no_padding() {
+        assert_eq!(size_of::<Key4>(), 20);
+        assert_eq!(size_of::<Key6>(), 44);
         assert_eq!(size_of::<Decision>(), 40);
         assert_eq!(size_of::<Flow4>(), 48);
         assert_eq!(size_of::<Flow6>(), 72);
+        assert_eq!(size_of::<RawNextHop>(), 32);
         assert_eq!(size_of::<Recall>(), 64);
         assert_eq!(size_of::<Row>(), 24);
     }

@@ -1,37 +1,40 @@
-//! The fast path: an XDP program that forwards flows which workers have offloaded.
+//! The fast path: XDP and TC programs that forward the flows which workers have offloaded.
 //!
 //! ```text
-//!   frame ─► bpf/fast_path.c ──flow known──► rewritten, counted ─► another device
-//!                 │    ▲ ▲ ▲
-//!          all else    │ │ └── Control: whether this node forwards
-//!                 │    │ └──── NextHops: device and MAC address of each neighbour
-//!                 ▼    └────── Flows: a decision for each direction of a session
-//!         session processor, by a Receiver or a packet socket
+//!   driver ─► XDP program ────► socket filter ──claim──► TC program
+//!              │       │              │                      │
+//!              ▼       ▼              ▼                      ▼
+//!          redirect  Receiver    packet socket            redirect
 //! ```
 //!
-//! [`Program::load`] loads it and [`Program::attach`] attaches it to a device. Each worker writes
-//! the maps through its own [`Flows`]. The kernel detaches the program when this process exits for
-//! any reason.
+//! Both levels read the same maps: [`Flows`], [`NextHops`] and [`Control`]. [`Program`] loads and
+//! attaches them. Forwarding stops when this process exits for any reason.
 //!
-//! The program makes no policy or routing decisions. It passes unmatched frames on unchanged, so
-//! the router works without it, only slower.
+//! The programs make no policy or routing decisions. They pass unmatched frames on unchanged, so
+//! the router works without them, only slower.
 
 mod control;
 mod device;
+mod error;
 mod features;
 mod flow;
 mod flows;
+mod interfaces;
 mod layout;
 mod next_hops;
 mod program;
 mod receiver;
 mod syscall;
+mod tc;
 
 pub use control::Control;
-pub use device::{DevicePlace, Mode, Takes};
-pub use features::{Redirects, takes_redirected};
+pub use device::{DevicePlace, Mode};
+pub use error::LoadError;
+pub use features::{XdpFeatures, has_shaper, xdp_features};
 pub use flow::{Flow, Groups, Usage};
 pub use flows::{Flows, FlowsError};
+pub use interfaces::{Interfaces, Traffic};
 pub use next_hops::{NextHop, NextHops, Place};
-pub use program::{LoadError, Program, Traffic};
+pub use program::Program;
 pub use receiver::Receiver;
+pub use tc::remove_stale_filter;

@@ -1,20 +1,18 @@
-//! The next-hop map, which the XDP program reads for each packet.
+//! The next-hop map, which the programs read for each packet.
 //!
 //! A neighbour keeps its slot while flows use it, so a MAC address change takes one write.
 
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::sync::atomic::{AtomicU32, Ordering, fence};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use types::MacAddr;
 
-use crate::device::{DevicePlace, Takes};
-use crate::layout::{GENERIC, NEXT_HOPS};
+use crate::device::DevicePlace;
+use crate::layout::{NEXT_HOP_WORDS as WORDS, NEXT_HOPS, Plain, RawNextHop, digest};
 use crate::syscall::share_u32;
 
-/// Words of one entry: see `struct next_hop`.
-const WORDS: usize = 8;
-const USED: usize = 7;
+const USED: usize = WORDS - 1;
 
 /// The place of a neighbour.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
@@ -30,18 +28,20 @@ impl Place {
 /// How frames reach a neighbour.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct NextHop {
-    /// The device that it is behind.
+    /// The egress interface.
     pub egress: DevicePlace,
-    /// What may be sent there.
-    pub takes: Takes,
-    /// Its address.
+    /// Native XDP redirects to it only on CPUs below this number. On the others, TC forwards.
+    pub xdp_cpus: u16,
+    /// The neighbour's address.
     pub dst: MacAddr,
-    /// Ours: the virtual router's where there is one.
+    /// The source address: the virtual one, if the interface has one.
     pub src: MacAddr,
-    /// The device's own, which stands for it while another node takes over.
+    /// The device's address, which is the source while this node is not active for the interface.
     pub own: MacAddr,
-    /// The largest IP packet that goes there.
+    /// The egress MTU.
     pub mtu: u16,
+    /// It leads to an SVR waypoint, so no segment of a GSO frame may resemble metadata.
+    pub to_peer: bool,
 }
 
 /// All neighbours; one writer at a time, which its owner sees to.
@@ -53,19 +53,16 @@ impl NextHops {
         share_u32(map, usize::from(NEXT_HOPS) * WORDS).map(Self)
     }
 
-    /// Says how a neighbour is reached; `None`: nobody knows, its packets go to session processors.
+    /// Writes a slot. With `None`, and during the write, its packets go to the session processors.
     pub fn set(&mut self, place: Place, next_hop: Option<NextHop>) {
-        let Some([version, words @ ..]) = self.entry(place) else {
+        let Some([check, words @ ..]) = self.entry(place) else {
             return;
         };
-        let before = version.load(Ordering::Relaxed);
-        // Odd: packets that read this now do not trust what they read.
-        version.store(before.wrapping_add(1), Ordering::Relaxed);
-        fence(Ordering::Release);
-        for (word, value) in words.iter().zip(next_hop.map(words_of).unwrap_or_default()) {
-            word.store(value, Ordering::Relaxed);
+        let raw = next_hop.map(encode).unwrap_or_default();
+        for (word, value) in words.iter().zip(raw.bytes().as_chunks().0) {
+            word.store(u32::from_ne_bytes(*value), Ordering::Relaxed);
         }
-        version.store(before.wrapping_add(2), Ordering::Release);
+        check.store(digest(0, raw.bytes()), Ordering::Release);
     }
 
     /// Whether packets went there since the last call.
@@ -82,29 +79,14 @@ impl NextHops {
     }
 }
 
-/// An entry without its version and its mark: MTU and addresses, one after another, then the device.
-fn words_of(next_hop: NextHop) -> [u32; 6] {
-    let mut bytes = [0; 24];
-    let place = u16::from(next_hop.egress.number);
-    let needs = match next_hop.takes {
-        Takes::All => 0,
-        Takes::Generic => u16::from(GENERIC),
-    };
-    let parts = [
-        &next_hop.mtu.to_ne_bytes()[..],
-        &next_hop.dst.0,
-        &next_hop.src.0,
-        &next_hop.own.0,
-        &place.to_ne_bytes(),
-        &needs.to_ne_bytes(),
-    ];
-    for (to, from) in bytes.iter_mut().zip(parts.into_iter().flatten()) {
-        *to = *from;
+fn encode(next_hop: NextHop) -> RawNextHop {
+    RawNextHop {
+        ifindex: next_hop.egress.ifindex,
+        mtu: next_hop.mtu,
+        macs: [next_hop.dst.0, next_hop.src.0, next_hop.own.0],
+        interface: next_hop.egress.slot,
+        vlan: next_hop.egress.vlan.0,
+        xdp_cpus: next_hop.xdp_cpus,
+        to_peer: next_hop.to_peer.into(),
     }
-    let (words, _) = bytes.as_chunks::<4>();
-    let mut result = [0; 6];
-    for (to, from) in result.iter_mut().zip(words) {
-        *to = u32::from_ne_bytes(*from);
-    }
-    result
 }

@@ -1,144 +1,87 @@
-//! Loads the XDP program and attaches it to devices.
+//! Loads the programs, and attaches them to devices and sockets.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
-use aya::maps::xdp::XdpMapError;
-use aya::maps::{Array, DevMap, HashMap, IterableMap, MapData, MapError, PerCpuArray, XskMap};
+use aya::maps::{Array, HashMap, IterableMap, MapData, MapError, XskMap};
+use aya::programs::tc::SchedClassifierLinkId;
 use aya::programs::xdp::{XdpLinkId, XdpMode};
-use aya::programs::{ProgramError, Xdp};
-use aya::{Ebpf, EbpfError, EbpfLoader, include_bytes_aligned};
-use types::MacAddr;
+use aya::programs::{ProgramError, SchedClassifier, SocketFilter, Xdp};
+use aya::{Ebpf, EbpfLoader, VerifierLogLevel, include_bytes_aligned};
+use types::{MacAddr, VlanId};
 
 use crate::control::Control;
 use crate::device::{DevicePlace, Mode};
+use crate::error::LoadError;
 use crate::flows::Flows;
-use crate::layout::{CONTROL, Cell, PLACES, QUEUES, Row};
+use crate::interfaces::Interfaces;
+use crate::layout::{CONTROL, Flow4, Flow6, Key4, Key6, NEXT_HOP_WORDS, QUEUES, Row, XSK_DEVICES};
 use crate::next_hops::NextHops;
 use crate::receiver::Receiver;
 use crate::syscall::rehearse;
+use crate::tc;
 
 static OBJECT: &[u8] = include_bytes_aligned!("../bpf/fast_path.o");
-/// The programs in it.
 const FAST_PATH: &str = "fast_path";
+const FILTER: &str = "tandem_filter";
 const RECALL: &str = "recall";
 
-/// What the program has forwarded.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Traffic {
-    /// Packets that came in by a device.
-    pub rx_packets: u64,
-    /// Their bytes, with Ethernet's header.
-    pub rx_bytes: u64,
-    /// Packets that left by it.
-    pub tx_packets: u64,
-    /// Their bytes, with Ethernet's header.
-    pub tx_bytes: u64,
-}
-
-/// Why there is no fast path, or not on a device.
-#[derive(Debug, thiserror::Error)]
-pub enum LoadError {
-    /// The kernel did not take the program, or a map of it.
-    #[error("cannot load the XDP program into the kernel")]
-    Refused(#[source] Box<EbpfError>),
-    /// The program did not get onto a device.
-    #[error("cannot attach the XDP program to the device")]
-    Attach(#[source] Box<ProgramError>),
-    /// A map could not be used.
-    #[error("cannot access an XDP map")]
-    Map(#[source] Box<MapError>),
-    /// A device did not get its place.
-    #[error("cannot add the device as an XDP redirect target")]
-    Device(#[source] Box<XdpMapError>),
-    /// The kernel did not try the program.
-    #[error("test run of the XDP program failed")]
-    Rehearse(#[source] io::Error),
-    /// There is no socket at the driver.
-    #[error("cannot set up an AF_XDP socket")]
-    Receive(#[source] io::Error),
-    /// A map could not be shared with the program.
-    #[error("cannot map the XDP program's shared memory")]
-    Share(#[source] io::Error),
-    /// As many devices take part as can.
-    #[error("the fast path supports at most {PLACES} devices")]
-    NoPlace,
-    /// This build carries an object that it does not know.
-    #[error("the fast path's object has no {0}")]
-    Incomplete(&'static str),
-}
-
-impl From<EbpfError> for LoadError {
-    fn from(error: EbpfError) -> Self {
-        Self::Refused(Box::new(error))
-    }
-}
-
-impl From<ProgramError> for LoadError {
-    fn from(error: ProgramError) -> Self {
-        Self::Attach(Box::new(error))
-    }
-}
-
-impl From<MapError> for LoadError {
-    fn from(error: MapError) -> Self {
-        Self::Map(Box::new(error))
-    }
-}
-
-/// The program. When it is dropped, or its process ends in whatever way, the kernel takes it off all devices.
+/// The loaded programs. Dropping this detaches them from all devices.
 pub struct Program {
+    /// The interfaces that flows and next hops refer to.
+    pub interfaces: Interfaces,
     ebpf: Ebpf,
-    devices: DevMap<MapData>,
-    traffic: PerCpuArray<MapData, Cell>,
-    /// Both maps of flows, and the program that takes many out of them.
+    /// Both flow maps and the `recall` program.
     flows: [OwnedFd; 3],
-    attached: BTreeMap<u32, (DevicePlace, XdpLinkId)>,
+    xdp_links: BTreeMap<u32, XdpLinkId>,
+    tc_links: BTreeMap<u32, SchedClassifierLinkId>,
     processors: XskMap<MapData>,
-    /// Where the sockets of a device begin there,
+    /// The position of each device's first socket in `processors`.
     firsts: BTreeMap<u32, u32>,
-    /// and as the program reads it.
-    rows: HashMap<MapData, u32, Row>,
-}
-
-impl fmt::Debug for Program {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Program at {:?}", self.attached.keys())
-    }
+    rows: HashMap<MapData, [u32; 2], Row>,
 }
 
 impl Program {
-    /// Puts the program into the kernel, with room for `flows` flows over each family. It stands at no device yet,
-    /// and forwards nothing before [`Control::gate`] is written.
+    /// Loads the programs, with room for `flows` flows per address family. They forward nothing
+    /// until they are attached and a [`Control::gate`] opens.
     pub fn load(flows: u32) -> Result<(Self, Control, NextHops), LoadError> {
         let mut loader = EbpfLoader::new();
+        // The default level traces every instruction, which makes a rejection very slow.
+        loader.verifier_log_level(VerifierLogLevel::STATS);
         loader.map_max_entries("flows4", flows);
         loader.map_max_entries("flows6", flows);
         let mut ebpf = loader.load(OBJECT)?;
-        program(&mut ebpf, FAST_PATH)?.load()?;
-        program(&mut ebpf, RECALL)?.load()?;
+        program::<Xdp>(&mut ebpf, FAST_PATH)?.load()?;
+        program::<Xdp>(&mut ebpf, RECALL)?.load()?;
+        program::<SocketFilter>(&mut ebpf, FILTER)?.load()?;
+        program::<SchedClassifier>(&mut ebpf, tc::PROGRAM)?.load()?;
         let control: Array<_, [u64; CONTROL]> = map(&mut ebpf, "control")?;
-        let next_hops: Array<_, [u64; 4]> = map(&mut ebpf, "next_hops")?;
+        let next_hops: Array<_, [u32; NEXT_HOP_WORDS]> = map(&mut ebpf, "next_hops")?;
         let control = Control::share(control.map().fd().as_fd()).map_err(LoadError::Share)?;
         let next_hops = NextHops::share(next_hops.map().fd().as_fd()).map_err(LoadError::Share)?;
-        let four: HashMap<_, [u8; 16], [u8; 48]> = map(&mut ebpf, "flows4")?;
-        let six: HashMap<_, [u8; 40], [u8; 72]> = map(&mut ebpf, "flows6")?;
+        let four: HashMap<_, [u8; size_of::<Key4>()], [u8; size_of::<Flow4>()]> =
+            map(&mut ebpf, "flows4")?;
+        let six: HashMap<_, [u8; size_of::<Key6>()], [u8; size_of::<Flow6>()]> =
+            map(&mut ebpf, "flows6")?;
         let own = |map: BorrowedFd<'_>| map.try_clone_to_owned().map_err(LoadError::Share);
         let flows = [
             own(four.map().fd().as_fd())?,
             own(six.map().fd().as_fd())?,
-            own(program(&mut ebpf, RECALL)?.fd()?.as_fd())?,
+            own(program::<Xdp>(&mut ebpf, RECALL)?.fd()?.as_fd())?,
         ];
         let program = Self {
-            devices: map(&mut ebpf, "devices")?,
-            traffic: map(&mut ebpf, "traffic")?,
+            interfaces: Interfaces::new(
+                &map(&mut ebpf, "interfaces")?,
+                map(&mut ebpf, "traffic")?,
+                map(&mut ebpf, "trunks")?,
+            )?,
             processors: map(&mut ebpf, "processors")?,
             firsts: BTreeMap::new(),
             rows: map(&mut ebpf, "rows")?,
             flows,
-            attached: BTreeMap::new(),
+            xdp_links: BTreeMap::new(),
+            tc_links: BTreeMap::new(),
             ebpf,
         };
         Ok((program, control, next_hops))
@@ -154,40 +97,39 @@ impl Program {
         ))
     }
 
-    /// Puts the program onto a device; once is enough.
+    /// Attaches one hook to a device, and adds an untagged interface that uses it.
     pub fn attach(&mut self, ifindex: u32, mode: Mode) -> Result<DevicePlace, LoadError> {
-        if let Some((place, _)) = self.attached.get(&ifindex) {
-            return Ok(*place);
-        }
-        let taken = |number: &u8| {
-            let mut attached = self.attached.values();
-            attached.any(|(place, _)| place.number == *number)
-        };
-        let places = 0..u8::try_from(PLACES).unwrap_or(u8::MAX);
-        let number = places.into_iter().find(|number| !taken(number));
-        let number = number.ok_or(LoadError::NoPlace)?;
-        let program = program(&mut self.ebpf, FAST_PATH)?;
-        let link = program.attach_to_if_index(
-            ifindex,
-            match mode {
-                Mode::Driver => XdpMode::Driver,
-                Mode::Generic => XdpMode::Skb,
-            },
-        )?;
-        let known = self.devices.set(u32::from(number), ifindex, None, 0);
-        known.map_err(|error| LoadError::Device(Box::new(error)))?;
-        let place = DevicePlace {
-            ifindex,
-            number,
-            mode,
-        };
-        self.attached.insert(ifindex, (place, link));
+        self.attach_hook(ifindex, mode)?;
+        let place = self.interfaces.add(ifindex, VlanId::UNTAGGED)?;
+        self.interfaces.enable(place, [mode]);
         Ok(place)
     }
 
-    /// A socket with room for `frames`, a power of two, that gets what the program does not forward of the receive queue
-    /// `queue` of a device, as far as [`Program::take_for`] says, until it is dropped; `None` for a queue beyond those that
-    /// the program knows. Without one frames go to packet sockets.
+    /// Attaches one hook to a device. [`Mode::Tc`] replaces an earlier attachment, and also needs [`Program::filter`].
+    pub fn attach_hook(&mut self, ifindex: u32, mode: Mode) -> Result<(), LoadError> {
+        let mode = match mode {
+            Mode::Driver => XdpMode::Driver,
+            Mode::Generic => XdpMode::Skb,
+            Mode::Tc => {
+                self.detach_tc(ifindex)?;
+                let link = tc::attach(program(&mut self.ebpf, tc::PROGRAM)?, ifindex)?;
+                self.tc_links.insert(ifindex, link);
+                return Ok(());
+            }
+        };
+        let link = program::<Xdp>(&mut self.ebpf, FAST_PATH)?.attach_to_if_index(ifindex, mode)?;
+        self.xdp_links.insert(ifindex, link);
+        Ok(())
+    }
+
+    /// Replaces the filter of an `ETH_P_ALL` packet socket by the one that selects frames for the TC
+    /// program. A device must have only one such socket or fanout group.
+    pub fn filter(&mut self, socket: BorrowedFd<'_>) -> Result<(), LoadError> {
+        Ok(program::<SocketFilter>(&mut self.ebpf, FILTER)?.attach(socket)?)
+    }
+
+    /// Opens an `AF_XDP` socket for `frames` frames, a power of two, on one receive queue. It gets the frames that
+    /// [`Program::take_for`] selects. Returns `None` for a queue beyond the 64th.
     pub fn receiver(
         &mut self,
         ifindex: u32,
@@ -204,61 +146,52 @@ impl Program {
         Ok(Some(receiver))
     }
 
-    /// From now on the sockets of a device get what is for one of these addresses. All else may be for somebody beside
-    /// this node on the host, and goes through the kernel.
-    pub fn take_for(&mut self, ifindex: u32, macs: [MacAddr; 3]) -> Result<(), LoadError> {
+    /// Sends an interface's unmatched frames for `macs` to the device's `AF_XDP` sockets.
+    pub fn take_for(&mut self, place: DevicePlace, macs: [MacAddr; 3]) -> Result<(), LoadError> {
         let row = Row {
-            first: self.first(ifindex)?,
+            first: self.first(place.ifindex)?,
             macs: macs.map(|mac| mac.0),
             unused: 0,
         };
-        Ok(self.rows.insert(ifindex, row, 0)?)
+        Ok(self.rows.insert(row_key(place), row, 0)?)
     }
 
-    /// Where the sockets of a device begin.
+    /// Undoes [`Program::take_for`].
+    pub fn leave(&mut self, place: DevicePlace) {
+        let _absent = self.rows.remove(&row_key(place));
+    }
+
     fn first(&mut self, ifindex: u32) -> Result<u32, LoadError> {
         if let Some(first) = self.firsts.get(&ifindex) {
             return Ok(*first);
         }
-        let mut all = (0..u32::from(PLACES)).map(|row| row * u32::from(QUEUES));
+        let mut all = (0..u32::from(XSK_DEVICES)).map(|row| row * u32::from(QUEUES));
         let free = all.find(|first| self.firsts.values().all(|taken| taken != first));
-        let first = free.ok_or(LoadError::NoPlace)?;
+        let first = free.ok_or(LoadError::Full(XSK_DEVICES, "devices with AF_XDP"))?;
         self.firsts.insert(ifindex, first);
         Ok(first)
     }
 
-    /// Takes the program off a device.
+    /// Detaches all hooks from a device.
     pub fn detach(&mut self, ifindex: u32) -> Result<(), LoadError> {
-        // Sockets go with their session processors.
         self.firsts.remove(&ifindex);
-        match self.rows.remove(&ifindex) {
-            Ok(()) | Err(MapError::KeyNotFound) => {}
-            Err(error) => return Err(error.into()),
+        self.detach_tc(ifindex)?;
+        if let Some(link) = self.xdp_links.remove(&ifindex) {
+            program::<Xdp>(&mut self.ebpf, FAST_PATH)?.detach(link)?;
         }
-        if let Some((_, link)) = self.attached.remove(&ifindex) {
-            program(&mut self.ebpf, FAST_PATH)?.detach(link)?;
+        self.interfaces.set_trunk(ifindex, false)
+    }
+
+    fn detach_tc(&mut self, ifindex: u32) -> Result<(), LoadError> {
+        if let Some(link) = self.tc_links.remove(&ifindex) {
+            // A `clsact` filter disappears with its qdisc or device.
+            let _gone = program::<SchedClassifier>(&mut self.ebpf, tc::PROGRAM)?.detach(link);
         }
         Ok(())
     }
 
-    /// What went in and out by a device without reaching a session processor.
-    pub fn traffic(&self, place: DevicePlace) -> Result<Traffic, LoadError> {
-        let mut sum = Traffic::default();
-        for other in 0..u32::from(PLACES) {
-            let (here, places) = (u32::from(place.number), u32::from(PLACES));
-            let arrived = self.cell(here * places + other)?;
-            let left = self.cell(other * places + here)?;
-            sum.rx_packets += arrived.packets;
-            sum.rx_bytes += arrived.bytes;
-            sum.tx_packets += left.packets;
-            sum.tx_bytes += left.bytes;
-        }
-        Ok(sum)
-    }
-
-    /// What the program would do with a frame that came in by the device `ifindex`: the frame as it would leave, or
-    /// `None` if it would go to a session processor. The flow counts it like any other. Only without receivers: the kernel
-    /// has one word for all that is redirected.
+    /// Runs the XDP program on `frame` as if it arrived on `ifindex`, and returns the frame if the program
+    /// redirects it. Counters change as usual. A redirect to a [`Receiver`] looks the same.
     pub fn rehearse(&self, ifindex: u32, frame: &[u8]) -> Result<Option<Vec<u8>>, LoadError> {
         let program = self.ebpf.program(FAST_PATH);
         let program: &Xdp = program
@@ -267,18 +200,16 @@ impl Program {
         let program = program.fd()?;
         rehearse(program.as_fd(), ifindex, frame).map_err(LoadError::Rehearse)
     }
-
-    fn cell(&self, index: u32) -> Result<Cell, LoadError> {
-        let mut sum = Cell::default();
-        for cell in self.traffic.get(&index, 0)?.iter() {
-            sum.packets += cell.packets;
-            sum.bytes += cell.bytes;
-        }
-        Ok(sum)
-    }
 }
 
-fn program<'e>(ebpf: &'e mut Ebpf, name: &'static str) -> Result<&'e mut Xdp, LoadError> {
+fn row_key(place: DevicePlace) -> [u32; 2] {
+    [place.ifindex, place.vlan.0.into()]
+}
+
+fn program<'e, P>(ebpf: &'e mut Ebpf, name: &'static str) -> Result<&'e mut P, LoadError>
+where
+    &'e mut P: TryFrom<&'e mut aya::programs::Program, Error = ProgramError>,
+{
     let program = ebpf.program_mut(name).ok_or(LoadError::Incomplete(name))?;
     Ok(program.try_into()?)
 }

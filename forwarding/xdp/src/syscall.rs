@@ -204,11 +204,12 @@ pub(crate) fn rehearse(
         ingress_ifindex: ifindex,
         ..Context::default()
     };
-    let mut out = vec![0; frame.len()];
+    // The program may add a VLAN tag.
+    let mut out = vec![0; frame.len() + 4];
     let mut attr = Try {
         program: number(program)?,
         data_size_in: length,
-        data_size_out: length,
+        data_size_out: length + 4,
         data_in: frame.as_ptr() as u64,
         data_out: out.as_mut_ptr() as u64,
         context_size_in: u32::try_from(size_of::<Context>()).map_err(io::Error::other)?,

@@ -7,7 +7,7 @@ use config::bootstrap::{FastPathChoice, PortChoice};
 use config::valid::{
     Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessors,
 };
-use forwarding::{InterfacePlan, Plan, PortKind, Vlans};
+use forwarding::{FastPathPreference, InterfacePlan, Plan, PortKind};
 use routing::Unresolved;
 use types::{GroupId, InterfaceAddress, NodeId};
 
@@ -51,8 +51,10 @@ pub(crate) fn compile(
             PortChoice::Pnet => PortKind::Pnet,
         },
         fast_path: match process.fast_path {
-            FastPathChoice::Auto => Some(Vlans::Possible),
-            FastPathChoice::Untagged => Some(Vlans::Absent),
+            FastPathChoice::Auto => Some(FastPathPreference::Auto),
+            FastPathChoice::Xdp => Some(FastPathPreference::Xdp),
+            FastPathChoice::Tc => Some(FastPathPreference::Tc),
+            FastPathChoice::Untagged => Some(FastPathPreference::Untagged),
             FastPathChoice::Off => None,
         },
         interfaces: spoken(router, node, grouping),

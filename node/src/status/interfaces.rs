@@ -43,6 +43,8 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         gateways: gateways.map(|it| it.to_string()).collect(),
         tx_errors: status.traffic.tx_drops,
         fast_path: fast_path.to_owned(),
+        fast_path_reason: status.tc_reason.clone(),
+        fast_path_packets: status.traffic.fast_path_packets,
         fast_path_missing,
         name: status.name.to_string(),
         device: status.device.clone(),

@@ -103,6 +103,8 @@ impl Node for Sample {
             port: "raw".to_owned(),
             fast_path: "xdp".to_owned(),
             fast_path_missing: String::new(),
+            fast_path_reason: String::new(),
+            fast_path_packets: 987,
             port_reason: String::new(),
             rx_packets: 1000,
             rx_bytes: "64000".to_owned(),

@@ -198,10 +198,14 @@ pub enum StoreChoice {
 /// Whether known sessions may be forwarded by a program in the kernel.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum FastPathChoice {
-    /// Where the kernel takes it.
+    /// XDP or TC, whichever suits the device.
     #[default]
     Auto,
-    /// Also where it would not see VLAN tags: the operator says that no tagged frame comes.
+    /// Native XDP wherever the driver has it, and TC elsewhere.
+    Xdp,
+    /// TC on every device.
+    Tc,
+    /// Native or generic XDP, also where it cannot see VLAN tags.
     Untagged,
     /// Never.
     Off,

@@ -210,6 +210,8 @@ impl Keyword for StoreChoice {
 impl Keyword for FastPathChoice {
     const WORDS: &'static [(&'static str, Self)] = &[
         ("auto", Self::Auto),
+        ("xdp", Self::Xdp),
+        ("tc", Self::Tc),
         ("untagged", Self::Untagged),
         ("off", Self::Off),
     ];

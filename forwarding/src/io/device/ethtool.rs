@@ -57,7 +57,9 @@ struct DriverInfo {
     /// Versions of driver and firmware.
     versions: [u8; 64],
     bus: [u8; 32],
-    rest: [u32; 16],
+    reserved: [u32; 11],
+    private_flags: u32,
+    rest: [u32; 4],
 }
 
 impl Command for DriverInfo {}
@@ -73,23 +75,30 @@ pub struct Driver {
     pub receive_queues: u32,
 }
 
-/// Asks who drives `device`. The kernel may take its time for the answer.
+/// Queries the driver of `device`. The call can block on the RTNL lock.
 pub fn driver(device: &str) -> Driver {
+    driver_info(device).map_or_else(Driver::default, |info| Driver {
+        name: text(&info.driver),
+        bus: text(&info.bus),
+        receive_queues: receive_queues(device),
+    })
+}
+
+pub(super) fn private_flag_count(device: &str) -> u32 {
+    driver_info(device).map_or(0, |info| info.private_flags)
+}
+
+fn driver_info(device: &str) -> Option<DriverInfo> {
     let mut info = DriverInfo {
         command: ETHTOOL_GDRVINFO,
         driver: [0; 32],
         versions: [0; 64],
         bus: [0; 32],
-        rest: [0; 16],
+        reserved: [0; 11],
+        private_flags: 0,
+        rest: [0; 4],
     };
-    if call(device, &mut info).is_err() {
-        return Driver::default();
-    }
-    Driver {
-        name: text(&info.driver),
-        bus: text(&info.bus),
-        receive_queues: receive_queues(device),
-    }
+    call(device, &mut info).ok().map(|()| info)
 }
 
 /// The speed of its link in Mbit/s, if it has one and the driver knows. The kernel may take its time for the answer.

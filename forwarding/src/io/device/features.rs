@@ -1,46 +1,80 @@
-//! Reads and sets device features by the names that `ethtool -k` prints.
+//! Reads and sets device features and private flags by their kernel names.
 //!
 //! Bit positions depend on the kernel, so they are looked up in its list of feature names.
 
 use std::io;
 
-use super::ethtool::{Command, call, text};
+use super::ethtool::{Command, call, private_flag_count, text, value};
 
 const ETHTOOL_GSTRINGS: u32 = 0x1b;
 const ETHTOOL_GFEATURES: u32 = 0x3a;
 const ETHTOOL_SFEATURES: u32 = 0x3b;
+const ETHTOOL_GPFLAGS: u32 = 0x27;
+const ETHTOOL_SPFLAGS: u32 = 0x28;
+const ETH_SS_PRIV_FLAGS: u32 = 2;
 const ETH_SS_FEATURES: u32 = 4;
 /// Words of 32 features for which there is room; Linux has two.
 const WORDS: usize = 8;
 
-/// Whether `device` does now what `name` says. A feature that the kernel does not know is off.
+/// Whether a feature of `device` is active. A feature that the kernel does not know is off.
 pub(super) fn is_on(device: &str, name: &str) -> io::Result<bool> {
     let states = States::of(device)?;
-    Ok(states.bit_if_on(device, name)?.is_some())
+    let active = |bit: usize| states.words.get(bit / 32).map_or(0, |word| word.active);
+    Ok(position(device, ETH_SS_FEATURES, name)?
+        .is_some_and(|bit| active(bit) >> (bit % 32) & 1 != 0))
 }
 
-/// Asks `device` not to do what `name` says any more; one that cannot do without goes on with it.
-pub(super) fn switch_off(device: &str, name: &str) -> io::Result<()> {
+/// Requests a state for a feature. A fixed feature keeps its state without an error.
+pub(super) fn set(device: &str, name: &str, on: bool) -> io::Result<()> {
     let states = States::of(device)?;
-    let Some(bit) = states.bit_if_on(device, name)? else {
-        return Ok(());
-    };
-    let mut wishes = SetFeatures {
+    let bit = position(device, ETH_SS_FEATURES, name)?.ok_or(io::ErrorKind::NotFound)?;
+    let mut request = SetFeatures {
         command: ETHTOOL_SFEATURES,
         size: states.size,
-        words: std::array::from_fn(|word| SetFeaturesBlock {
-            valid: if word == bit.word { bit.mask } else { 0 },
-            requested: 0,
+        words: std::array::from_fn(|word| {
+            let valid = u32::from(word == bit / 32) << (bit % 32);
+            SetFeaturesBlock {
+                valid,
+                requested: if on { valid } else { 0 },
+            }
         }),
     };
-    call(device, &mut wishes)
+    call(device, &mut request)
 }
 
-/// Where a feature is among the words.
-#[derive(Clone, Copy)]
-struct Bit {
-    word: usize,
-    mask: u32,
+/// Reads a driver's private flag; `NotFound` if it has none of that name.
+pub(super) fn private_flag(device: &str, name: &str) -> io::Result<bool> {
+    Ok(private_mask(device, name)? & value(device, ETHTOOL_GPFLAGS, 0)? != 0)
+}
+
+pub(super) fn set_private_flag(device: &str, name: &str, on: bool) -> io::Result<()> {
+    let mask = private_mask(device, name)?;
+    let others = value(device, ETHTOOL_GPFLAGS, 0)? & !mask;
+    value(
+        device,
+        ETHTOOL_SPFLAGS,
+        if on { others | mask } else { others },
+    )
+    .map(drop)
+}
+
+fn private_mask(device: &str, name: &str) -> io::Result<u32> {
+    if !(1..=u32::BITS).contains(&private_flag_count(device)) {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    Ok(1 << position(device, ETH_SS_PRIV_FLAGS, name)?.ok_or(io::ErrorKind::NotFound)?)
+}
+
+/// The index of `name` in a string set. The caller has checked that the set fits into [`Names`].
+fn position(device: &str, set: u32, name: &str) -> io::Result<Option<usize>> {
+    let mut names = Names {
+        command: ETHTOOL_GSTRINGS,
+        set,
+        count: 0,
+        all: [[0; 32]; WORDS * 32],
+    };
+    call(device, &mut names)?;
+    Ok(names.all.iter().position(|known| text(known) == name))
 }
 
 /// `struct ethtool_gfeatures`.
@@ -77,23 +111,6 @@ impl States {
             return Err(io::Error::other("this kernel has too many features"));
         }
         Ok(states)
-    }
-
-    fn bit_if_on(&self, device: &str, name: &str) -> io::Result<Option<Bit>> {
-        let mut names = Names {
-            command: ETHTOOL_GSTRINGS,
-            set: ETH_SS_FEATURES,
-            count: 0,
-            all: [[0; 32]; WORDS * 32],
-        };
-        call(device, &mut names)?;
-        let place = names.all.iter().position(|known| text(known) == name);
-        let bit = place.map(|place| Bit {
-            word: place / 32,
-            mask: 1 << (place % 32),
-        });
-        let active = |bit: &Bit| self.words.get(bit.word).map_or(0, |word| word.active);
-        Ok(bit.filter(|bit| active(bit) & bit.mask != 0))
     }
 }
 

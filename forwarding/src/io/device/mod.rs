@@ -8,7 +8,9 @@
 mod ethtool;
 mod features;
 mod lookup;
-mod offload;
+mod saved;
+mod setting;
+mod upkeep;
 
 use std::io;
 use std::net::IpAddr;
@@ -21,7 +23,10 @@ use crate::model::plan::InterfacePlan;
 
 pub(crate) use ethtool::receive_queues;
 pub use ethtool::{Driver, driver, speed};
-pub(crate) use offload::{hides_tags, strips_tags};
+pub(crate) use saved::restore;
+pub use saved::save_device_settings_in;
+pub(crate) use setting::{FOR_XDP, NO_GRO, Setting, strips_tags};
+pub(crate) use upkeep::Upkeep;
 
 /// A device that is ours.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -105,21 +110,6 @@ pub enum DeviceError {
     List(#[source] io::Error),
 }
 
-/// Settings that keep the kernel off a device, below `/proc/sys/net`. An absent one is no obstacle:
-/// then the kernel has no such protocol.
-const SYSCTLS: &[(&str, &str, &str)] = &[
-    ("ipv4", "forwarding", "0"),
-    // 8: no answer for any address.
-    ("ipv4", "arp_ignore", "8"),
-    // The kernel sees received frames too, and would deliver those for its own addresses without any access policy.
-    ("ipv4", "rp_filter", "1"),
-    ("ipv4", "accept_redirects", "0"),
-    ("ipv4", "send_redirects", "0"),
-    ("ipv6", "disable_ipv6", "1"),
-    ("ipv6", "forwarding", "0"),
-    ("ipv6", "accept_ra", "0"),
-];
-
 /// Whether an interface could be taken into service now. Changes nothing.
 pub fn check(plan: &InterfacePlan) -> Result<Device, DeviceError> {
     let device = find(&plan.device)?;
@@ -136,15 +126,26 @@ pub(crate) fn prepare(plan: &InterfacePlan) -> Result<Device, DeviceError> {
             device: plan.device.clone(),
         });
     }
-    for &(family, setting, value) in SYSCTLS {
-        write_sysctl(&plan.device, family, setting, value)?;
-    }
-    for feature in offload::Feature::ALL {
-        if let Err(error) = offload::switch_off(&plan.device, feature) {
-            tracing::info!(device = plan.device, ?feature, %error, "cannot change an offload setting of the device");
+    let settings = [setting::INHERITED.as_slice(), &setting::ALWAYS].concat();
+    for (setting, cause) in saved::apply(&plan.device, &settings) {
+        if let Setting::Sysctl(family, name, value) = setting {
+            let path = setting::sysctl_path(&plan.device, family, name);
+            return Err(DeviceError::Sysctl { path, value, cause });
         }
+        log_failure(&plan.device, setting, &cause);
     }
     Ok(device)
+}
+
+/// Applies optional settings, and logs those that the device refuses.
+pub(crate) fn apply(device: &str, settings: &[Setting]) {
+    for (setting, error) in saved::apply(device, settings) {
+        log_failure(device, setting, &error);
+    }
+}
+
+fn log_failure(device: &str, setting: Setting, error: &io::Error) {
+    tracing::warn!(device, setting = setting.name(), %error, "cannot change a device setting");
 }
 
 /// The device that has the name of an interface's now, if there is one.
@@ -223,22 +224,6 @@ fn entries() -> Result<nix::ifaddrs::InterfaceAddressIterator, DeviceError> {
 fn ip_of(address: &nix::sys::socket::SockaddrStorage) -> Option<IpAddr> {
     let v4 = address.as_sockaddr_in().map(|v4| IpAddr::V4(v4.ip()));
     v4.or_else(|| address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))
-}
-
-fn write_sysctl(
-    device: &str,
-    family: &str,
-    setting: &str,
-    value: &'static str,
-) -> Result<(), DeviceError> {
-    let path = PathBuf::from(format!("/proc/sys/net/{family}/conf/{device}/{setting}"));
-    match std::fs::read_to_string(&path) {
-        Ok(current) if current.trim() == value => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Ok(_) | Err(_) => {
-            std::fs::write(&path, value).map_err(|cause| DeviceError::Sysctl { path, value, cause })
-        }
-    }
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ impl View for InterfacesReply {
                 interface.mac.clone(),
                 interface.addresses.join("\n"),
                 interface.port.clone(),
-                interface.fast_path.clone(),
+                fast_path(interface),
                 interface.rx_packets.to_string(),
                 interface.rx_bytes.clone(),
                 interface.tx_packets.to_string(),
@@ -170,11 +170,25 @@ pub(crate) fn network_interfaces(reply: &InterfacesReply, look: ViewOptions) -> 
     Table::with_rows(titles, reply.interfaces.iter().map(row)).render(look.rows)
 }
 
+/// The level, and the share of received packets that it forwarded.
+fn fast_path(interface: &Interface) -> String {
+    let level = &interface.fast_path;
+    match interface
+        .fast_path_packets
+        .saturating_mul(100)
+        .checked_div(interface.rx_packets)
+    {
+        Some(percent) if level != "no" => format!("{level} {percent}%"),
+        Some(_) | None => level.clone(),
+    }
+}
+
 /// Why packets of an interface do not go the shortest way, or none at all.
 fn notes(interface: &Interface) -> Vec<String> {
     let Interface {
         name,
         fast_path_missing,
+        fast_path_reason,
         port,
         port_reason,
         ..
@@ -182,7 +196,11 @@ fn notes(interface: &Interface) -> Vec<String> {
     if port == "none" {
         return vec![format!("{name}: out of service: {port_reason}\n")];
     }
-    let why = [("fast path", fast_path_missing), ("af-xdp", port_reason)];
+    let why = [
+        ("fast path", fast_path_missing),
+        ("XDP", fast_path_reason),
+        ("af-xdp", port_reason),
+    ];
     let mut why: Vec<_> = why.into_iter().filter(|(_, why)| !why.is_empty()).collect();
     // One reason may be that of both.
     why.dedup_by_key(|(_, why)| *why);

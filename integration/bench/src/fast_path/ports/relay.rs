@@ -61,7 +61,7 @@ impl Relay {
         let gate = EpochGate::closed();
         gate.copy_to(control.gate(GroupId::First, Instant::START)?);
         gate.open(Epoch(1));
-        program.take_for(lan, [mac; 3])?;
+        program.take_for(device, [mac; 3])?;
         let entrance = match way {
             RxMode::Socket => RxSocket::Socket(RawSocket::open(lan, None)?),
             RxMode::Ring => RxSocket::Ring(PacketRing::open("lan0")?),

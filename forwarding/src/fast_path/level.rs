@@ -1,0 +1,116 @@
+//! Chooses between XDP and TC for a device.
+
+use xdp::{XdpFeatures, xdp_features};
+
+use crate::io::device::{Driver, driver, has_vlans};
+use crate::model::plan::FastPathPreference as Preference;
+
+pub(super) const HIDDEN_TAGS: &str = "XDP cannot see VLAN tags on this device";
+const OFFLOADS: &str = "TC keeps the segmentation and checksum offloads of a virtual device";
+
+/// What the choice depends on.
+pub(super) struct Facts {
+    pub(super) driver: Driver,
+    /// `None` if the kernel does not report them.
+    features: Option<XdpFeatures>,
+    has_vlan_devices: bool,
+    is_trunk: bool,
+}
+
+impl Facts {
+    pub(super) fn query(name: &str, ifindex: u32, is_trunk: bool) -> Self {
+        Self {
+            driver: driver(name),
+            features: xdp_features(ifindex).ok(),
+            has_vlan_devices: has_vlans(name),
+            is_trunk,
+        }
+    }
+
+    pub(super) fn is_veth(&self) -> bool {
+        self.driver.name == "veth"
+    }
+
+    /// Why the device should use TC alone; `None` if XDP is worth trying.
+    pub(super) fn against_xdp(&self, preference: Preference) -> Option<&'static str> {
+        let name = self.driver.name.as_str();
+        // XDP would run on the lower device, under another interface index, or after its GRO.
+        let is_stacked = matches!(name, "hv_netvsc" | "net_failover")
+            || (!self.is_veth() && matches!(self.driver.bus.as_str(), "" | "N/A"));
+        let may_hide_tags = self.is_veth() && self.is_trunk;
+        match (preference, self.features) {
+            (Preference::Tc, _) => Some("node.toml selects TC"),
+            _ if is_stacked => Some("the device receives through another device"),
+            (Preference::Auto | Preference::Untagged, _) if may_hide_tags => Some(HIDDEN_TAGS),
+            (Preference::Xdp | Preference::Untagged, _) => None,
+            (Preference::Auto, None) => {
+                Some("Linux before 6.3 does not report which devices accept XDP redirects")
+            }
+            (Preference::Auto, Some(features)) => match name {
+                _ if !features.redirects => Some("the driver has no native XDP"),
+                _ if self.has_vlan_devices => Some("the device has kernel VLAN devices"),
+                "virtio_net" | "vmxnet3" | "vif" | "tun" => Some(OFFLOADS),
+                "veth" if !features.is_target => Some(OFFLOADS),
+                "igb" | "igc" => {
+                    Some("the driver resets the port whenever XDP is attached or detached")
+                }
+                _ => None,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn xdp_is_chosen_only_where_it_is_safe_and_faster() {
+        let features = |redirects, is_target| {
+            Some(XdpFeatures {
+                redirects,
+                is_target,
+            })
+        };
+        let (full, unprepared) = (features(true, true), features(true, false));
+        let pci = "0000:03:00.0";
+        for (name, bus, features, is_trunk, [auto, untagged, forced]) in [
+            ("ice", pci, unprepared, true, [true, true, true]),
+            ("ice", pci, None, false, [false, true, true]),
+            (
+                "e1000e",
+                pci,
+                features(false, false),
+                false,
+                [false, true, true],
+            ),
+            ("virtio_net", pci, full, false, [false, true, true]),
+            ("veth", "", full, false, [true, true, true]),
+            ("veth", "", unprepared, false, [false, true, true]),
+            ("veth", "", full, true, [false, false, true]),
+            ("bonding", "", full, false, [false; 3]),
+            ("bridge", "N/A", None, false, [false; 3]),
+            ("hv_netvsc", "vmbus", full, false, [false; 3]),
+        ] {
+            let driver = Driver {
+                name: name.to_owned(),
+                bus: bus.to_owned(),
+                receive_queues: 1,
+            };
+            let facts = Facts {
+                driver,
+                features,
+                has_vlan_devices: false,
+                is_trunk,
+            };
+            let tries = [
+                Preference::Auto,
+                Preference::Untagged,
+                Preference::Xdp,
+                Preference::Tc,
+            ]
+            .map(|it| facts.against_xdp(it).is_none());
+            assert_eq!(tries, [auto, untagged, forced, false], "{name}");
+        }
+    }
+}

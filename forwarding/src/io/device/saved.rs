@@ -1,0 +1,172 @@
+//! Changes device settings, and saves their former values for restoration.
+//!
+//! The values are also kept in a file, because a device can leave the configuration after a
+//! restart. The file's first line is the boot ID; each other line is `DEVICE IFINDEX SETTING VALUE`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+
+use super::lookup;
+use super::setting::Setting;
+
+/// By device name and setting: the device's index and the former value.
+type Values = BTreeMap<(String, Setting), (u32, String)>;
+
+struct Saved {
+    file: Option<PathBuf>,
+    values: Values,
+}
+
+/// Like the settings themselves, their record is shared by the whole process.
+static SAVED: Mutex<Saved> = Mutex::new(Saved {
+    file: None,
+    values: BTreeMap::new(),
+});
+
+/// Keeps the former settings of devices in `directory`, and takes over those that an earlier
+/// process saved there. Call it before the data plane starts.
+pub fn save_device_settings_in(directory: &Path) {
+    let file = directory.join("device-settings");
+    let text = std::fs::read_to_string(&file).unwrap_or_default();
+    *SAVED.lock() = Saved {
+        file: Some(file),
+        values: decode(&text, &boot_id()),
+    };
+    for device in devices().iter().filter(|it| lookup::device(it).is_ok()) {
+        xdp::remove_stale_filter(device);
+    }
+}
+
+/// Gives `settings` their wanted values, and returns those that could not be written.
+pub(super) fn apply(device: &str, settings: &[Setting]) -> Vec<(Setting, io::Error)> {
+    let (mut changes, mut failures) = (Vec::new(), Vec::new());
+    for &setting in settings {
+        match setting.read(device) {
+            Ok(value) if value != setting.wanted() => changes.push((setting, value)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                failures.push((setting, error));
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    if !changes.is_empty()
+        && let Ok(found) = lookup::device(device)
+    {
+        let mut saved = SAVED.lock();
+        let mut is_new = false;
+        for (setting, value) in &changes {
+            let entry = (found.ifindex, value.clone());
+            is_new |= saved
+                .values
+                .insert((device.to_owned(), *setting), entry.clone())
+                != Some(entry);
+        }
+        if is_new {
+            saved.store();
+        }
+    }
+    for (setting, _) in changes {
+        failures.extend(
+            setting
+                .write(device, setting.wanted())
+                .err()
+                .map(|error| (setting, error)),
+        );
+    }
+    failures
+}
+
+/// Gives `settings` their former values, unless the device has been replaced.
+pub(crate) fn restore(device: &str, settings: impl IntoIterator<Item = Setting>) {
+    let current = lookup::device(device).ok().map(|it| it.ifindex);
+    let mut is_changed = false;
+    for setting in settings {
+        let entry = SAVED.lock().values.remove(&(device.to_owned(), setting));
+        is_changed |= entry.is_some();
+        if let Some((ifindex, value)) = entry
+            && current == Some(ifindex)
+            && let Err(error) = setting.write(device, &value)
+        {
+            tracing::warn!(device, setting = setting.name(), %error, "cannot restore a device setting");
+        }
+    }
+    if is_changed {
+        SAVED.lock().store();
+    }
+}
+
+/// The devices that have a changed setting.
+pub(super) fn devices() -> BTreeSet<String> {
+    SAVED
+        .lock()
+        .values
+        .keys()
+        .map(|(device, _)| device.clone())
+        .collect()
+}
+
+impl Saved {
+    /// The file needs no sync, because a reboot resets the devices.
+    fn store(&self) {
+        let Some(file) = &self.file else {
+            return;
+        };
+        let new = file.with_extension("new");
+        let written = std::fs::write(&new, encode(&self.values, &boot_id()));
+        if let Err(error) = written.and_then(|()| std::fs::rename(&new, file)) {
+            tracing::warn!(file = %file.display(), %error, "cannot save the former device settings");
+        }
+    }
+}
+
+fn boot_id() -> String {
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
+    id.unwrap_or_default().trim().to_owned()
+}
+
+fn encode(values: &Values, boot: &str) -> String {
+    let lines = values.iter().map(|((device, setting), (ifindex, value))| {
+        format!("{device} {ifindex} {} {value}\n", setting.name())
+    });
+    std::iter::once(format!("{boot}\n")).chain(lines).collect()
+}
+
+/// Skips invalid lines, and the whole text if it is from another boot.
+fn decode(text: &str, boot: &str) -> Values {
+    let mut lines = text.lines();
+    if lines.next() != Some(boot) {
+        return Values::new();
+    }
+    let entry = |line: &str| {
+        let [device, ifindex, name, value] = *line.split(' ').collect::<Vec<_>>() else {
+            return None;
+        };
+        let setting = Setting::all().find(|it| it.name() == name)?;
+        let value = value.parse::<i32>().ok()?.to_string();
+        Some(((device.to_owned(), setting), (ifindex.parse().ok()?, value)))
+    };
+    lines.filter_map(entry).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn saved_values_survive_a_restart_but_not_a_reboot() {
+        let entry = |setting| (("eth0.10".to_owned(), setting), (7, "1".to_owned()));
+        let values: Values = Setting::all().map(entry).collect();
+        let text = encode(&values, "boot");
+        assert_eq!(decode(&text, "boot"), values);
+        assert_eq!(decode(&text, "other"), Values::new());
+        for length in 0..text.len() {
+            let partial = decode(&text[..length], "boot");
+            assert!(partial.iter().all(|(key, value)| values[key] == *value));
+        }
+        let invalid = "boot\neth0 x rx-gro 1\neth0 1 unknown 1\neth0 1 rx-gro on\n\n";
+        assert_eq!(decode(invalid, "boot"), Values::new());
+    }
+}

@@ -1,0 +1,106 @@
+//! The kernel settings that the node changes on its devices.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::features;
+
+/// A device setting, with the value that the node needs.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Setting {
+    /// A file below `/proc/sys/net`: address family, name and value.
+    Sysctl(&'static str, &'static str, &'static str),
+    /// An offload that must be off.
+    Feature(&'static str),
+    /// A driver's private flag that must be on.
+    PrivateFlag(&'static str),
+}
+
+/// Writing `net.ipv4.ip_forward` or the `all` variant of these overwrites them on every device.
+pub(super) const INHERITED: [Setting; 3] = [
+    Setting::Sysctl("ipv4", "forwarding", "0"),
+    Setting::Sysctl("ipv6", "disable_ipv6", "1"),
+    Setting::Sysctl("ipv6", "forwarding", "0"),
+];
+/// The other settings of every data-plane device.
+pub(super) const ALWAYS: [Setting; 7] = [
+    // 8: no reply for any address.
+    Setting::Sysctl("ipv4", "arp_ignore", "8"),
+    // The kernel sees received frames too, and would deliver those for its own addresses without any access policy.
+    Setting::Sysctl("ipv4", "rp_filter", "1"),
+    Setting::Sysctl("ipv4", "accept_redirects", "0"),
+    Setting::Sysctl("ipv4", "send_redirects", "0"),
+    Setting::Sysctl("ipv6", "accept_ra", "0"),
+    // Frames that LRO has merged cannot be segmented again.
+    Setting::Feature("rx-lro"),
+    // Otherwise i40e drops the peer's advertisements, whose source is the virtual MAC address.
+    Setting::PrivateFlag("disable-source-pruning"),
+];
+const HARDWARE_GRO: Setting = Setting::Feature("rx-gro-hw");
+const TAG_STRIPPING: Setting = Setting::Feature("rx-vlan-hw-parse");
+const SERVICE_TAG_STRIPPING: Setting = Setting::Feature("rx-vlan-stag-hw-parse");
+/// Stops the merging of received frames.
+pub(crate) const NO_GRO: [Setting; 2] = [Setting::Feature("rx-gro"), HARDWARE_GRO];
+/// Lets XDP see frames as they were on the wire.
+pub(crate) const FOR_XDP: [Setting; 3] = [HARDWARE_GRO, TAG_STRIPPING, SERVICE_TAG_STRIPPING];
+
+/// Whether `device` removes VLAN tags before XDP runs.
+pub(crate) fn strips_tags(device: &str) -> bool {
+    [TAG_STRIPPING, SERVICE_TAG_STRIPPING]
+        .iter()
+        .any(|it| it.read(device).is_ok_and(|value| value != it.wanted()))
+}
+
+impl Setting {
+    /// All settings, in the order of restoration: IPv6 comes back after `accept_ra`.
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        ALWAYS
+            .into_iter()
+            .chain(NO_GRO)
+            .chain(FOR_XDP)
+            .chain(INHERITED)
+    }
+
+    pub(super) fn name(self) -> String {
+        match self {
+            Self::Sysctl(family, name, _) => format!("{family}.{name}"),
+            Self::Feature(name) | Self::PrivateFlag(name) => name.to_owned(),
+        }
+    }
+
+    pub(super) const fn wanted(self) -> &'static str {
+        match self {
+            Self::Sysctl(_, _, value) => value,
+            Self::Feature(_) => "0",
+            Self::PrivateFlag(_) => "1",
+        }
+    }
+
+    /// The current value; `NotFound` if the kernel or driver lacks the setting.
+    pub(super) fn read(self, device: &str) -> io::Result<String> {
+        let digit = |on| u8::from(on).to_string();
+        match self {
+            Self::Sysctl(family, name, _) => {
+                Ok(std::fs::read_to_string(sysctl_path(device, family, name))?
+                    .trim()
+                    .to_owned())
+            }
+            Self::Feature(name) => features::is_on(device, name).map(digit),
+            Self::PrivateFlag(name) => features::private_flag(device, name).map(digit),
+        }
+    }
+
+    pub(super) fn write(self, device: &str, value: &str) -> io::Result<()> {
+        match self {
+            Self::Sysctl(family, name, _) => {
+                std::fs::write(sysctl_path(device, family, name), value)
+            }
+            Self::Feature(name) => features::set(device, name, value != "0"),
+            Self::PrivateFlag(name) => features::set_private_flag(device, name, value != "0"),
+        }
+    }
+}
+
+pub(super) fn sysctl_path(device: &str, family: &str, name: &str) -> PathBuf {
+    format!("/proc/sys/net/{family}/conf/{device}/{name}").into()
+}

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: GPL-2.0-only OR Apache-2.0 */
+/* The lookup, accounting and rewriting that XDP and TC share. */
+#pragma once
+
+#include "gates.h"
+#include "parse.h"
+
+/* Validated copies of the map entries for one packet. */
+struct route {
+	struct decision decision;
+	struct next_hop to;
+};
+
+static __always_inline int same_mac(const void *one, const void *other)
+{
+	const half *a = one, *b = other;
+
+	return a[0] == b[0] && a[1] == b[1] && a[2] == b[2];
+}
+
+/*
+ * Returns the flow of a packet to `mac`, or NULL if user space must handle it. `size` is compared with the egress MTU.
+ *
+ * The kernel reuses a deleted hash element at once, and the node rewrites next hops in place. Both are therefore copied
+ * and checked against their digest, which needs no memory barrier.
+ */
+static __always_inline struct flow *find_route(const struct packet *packet, const void *mac, __u32 size,
+					       const struct control *now, __u64 time, struct route *out, int is_v6)
+{
+	struct decision *decision = &out->decision;
+	int key_words = 3 + ADDRESS_WORDS(is_v6), decision_words = 5 + ADDRESS_WORDS(is_v6);
+	const struct gate *egress;
+	struct next_hop *to;
+	struct flow *flow;
+	__u16 check;
+
+	if (packet->changes_state)
+		return NULL;
+	flow = bpf_map_lookup_elem(is_v6 ? (void *)&flows6 : (void *)&flows4, &packet->key);
+	if (!flow)
+		return NULL;
+	__builtin_memcpy(decision, &flow->decision, decision_words * 4);
+	barrier();
+	check = decision->check;
+	decision->check = 0;
+	if (digest(digest(0, &packet->key, key_words), decision, decision_words) >> 16 != check)
+		return NULL;
+	if (decision->generation != (__u16)now->generation || !same_mac(mac, decision->mac))
+		return NULL;
+	if (!is_open(&now->gates[INGRESS_GROUP(decision->groups)], time) ||
+	    !is_open(&now->gates[OWNER_GROUP(decision->groups)], time))
+		return NULL;
+
+	to = element(&next_hops, decision->next_hop);
+	if (!to)
+		return NULL;
+	out->to = *to;
+	barrier();
+	if (digest(0, (word *)&out->to + 1, 8) != out->to.check || size > out->to.mtu)
+		return NULL;
+	/* The test keeps the cache line shared between CPUs. */
+	if (!out->to.used)
+		to->used = 1;
+	egress = &now->gates[EGRESS_GROUP(decision->groups)];
+	if (egress->lingers || !is_open(egress, time))
+		__builtin_memcpy(out->to.src, out->to.own, ETH_ALEN);
+	return flow;
+}
+
+static __always_inline void count_flow(struct flow *flow, __u32 length, __u64 time)
+{
+	/* Packets of one flow may arrive on several CPUs. */
+	__sync_fetch_and_add(&flow->packets, 1);
+	__sync_fetch_and_add(&flow->bytes, length);
+	flow->seen = time >> 20;
+}
+
+/* The verifier checks a global function once, not on every path that calls it. */
+__noinline int count_forwarded(__u32 ingress, __u32 egress, __u32 groups, __u32 length)
+{
+	struct traffic *in = element(&traffic, ingress), *out;
+	struct control *now;
+
+	if (in) {
+		in->rx_packets += 1;
+		in->rx_bytes += ETH_HLEN + length;
+	}
+	out = element(&traffic, egress);
+	if (out) {
+		out->tx_packets += 1;
+		out->tx_bytes += ETH_HLEN + length;
+	}
+	now = element(&control, 0);
+	if (now) {
+		note_first(&now->gates[INGRESS_GROUP(groups)]);
+		note_first(&now->gates[EGRESS_GROUP(groups)]);
+	}
+	return 0;
+}
+
+/* What translation adds to the transport checksum. Both are 0 only without translation. */
+struct change {
+	__u32 pseudo_header, ports;
+};
+
+/* Rewrites addresses, TTL, header checksum and ports. The IP header and eight more bytes must be writable. */
+static __always_inline struct change rewrite(void *l3, const struct packet *packet, const struct decision *decision,
+					     int is_v6)
+{
+	const struct key *key = &packet->key;
+	half *l4 = l3 + IP_HLEN(is_v6);
+	struct change change = {};
+	__u32 addresses = 0;
+
+	/* The addresses follow the ports in both structures. */
+	if (differs(key->ports, decision->ports, 1 + ADDRESS_WORDS(is_v6))) {
+		addresses = difference(key->addresses, decision->addresses, ADDRESS_WORDS(is_v6));
+		change.pseudo_header = key->protocol == IPPROTO_ICMP ? 0 : addresses;
+		change.ports = 0xffff + difference(key->ports, decision->ports, 1);
+		__builtin_memcpy((word *)(l3 + ADDRESSES_AT(is_v6)), decision->addresses, ADDRESS_WORDS(is_v6) * 4);
+		if (key->protocol == IPPROTO_TCP || key->protocol == IPPROTO_UDP)
+			*(word *)l4 = *(word *)decision->ports;
+		else
+			l4[2] = packet->is_request ? decision->ports[0] : decision->ports[1];
+	}
+	if (is_v6) {
+		((struct ipv6hdr *)l3)->hop_limit -= 1;
+	} else {
+		struct iphdr *ip = l3;
+
+		ip->ttl -= 1;
+		ip->check = changed(ip->check, addresses + bpf_htons(0xfeff));
+	}
+	return change;
+}
+
+/* The offset of the checksum in the transport header. */
+static __always_inline __u32 checksum_at(__u8 protocol)
+{
+	return protocol == IPPROTO_TCP ? 16 : protocol == IPPROTO_UDP ? 6 : 2;
+}
+
+/* Bytes to cut from the end of a frame: all that follow the IP packet, except padding to the minimum frame size. */
+static __always_inline __u32 trailer(__u32 available, __u32 length)
+{
+	__u32 kept = length < ETH_ZLEN - ETH_HLEN ? ETH_ZLEN - ETH_HLEN : length;
+
+	return available > kept ? available - kept : 0;
+}

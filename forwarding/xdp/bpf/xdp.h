@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: GPL-2.0-only OR Apache-2.0 */
+/* The XDP level. It forwards a frame, gives it to an AF_XDP socket, or passes it on to the TC level. */
+#pragma once
+
+#include "forward.h"
+
+#define VLAN_HLEN 4
+/* wire::presence::CALLERS, the source ports of the node's own connections. */
+#define CALLERS 0x7440
+#define CALLERS_MASK 0xffc0
+#define CHUNK 128
+
+/* Whether `length` bytes at `offset` have a valid checksum. Jumbo frames are not checked and count as invalid. */
+__noinline int adds_up(struct xdp_md *ctx, __u32 offset, __u32 length, __u32 sum)
+{
+#pragma nounroll
+	for (__u32 done = 0; done < LONGEST; done += CHUNK) {
+		__be32 chunk[CHUNK / 4] = {};
+		__u64 last = length - done - 1;
+
+		barrier_var(last);
+		if (last >= CHUNK)
+			last = CHUNK - 1;
+		if (bpf_xdp_load_bytes(ctx, offset + done, chunk, last + 1))
+			return 0;
+		sum = bpf_csum_diff(NULL, 0, chunk, CHUNK, sum);
+		if (length <= done + CHUNK)
+			return fold(sum) == 0xffff;
+	}
+	return 0;
+}
+
+/*
+ * With checksum offload, a local sender writes only the pseudo-header sum, and XDP cannot see the kernel's flag for that.
+ * One complete checksum in 65,536 has the same value. It is verified, because passing the packet on would reorder it.
+ */
+static __always_inline int lacks_sum(struct xdp_md *ctx, const struct packet *packet, __u32 l2, int is_v6)
+{
+	__u32 length = packet->length - IP_HLEN(is_v6);
+	__u32 pseudo = fold(add(packet->key.addresses, ADDRESS_WORDS(is_v6)) + bpf_htons(packet->key.protocol) +
+			    bpf_htons(length));
+
+	return packet->sum == pseudo && !adds_up(ctx, l2 + IP_HLEN(is_v6), length, pseudo);
+}
+
+/* Gives a frame for one of the node's interfaces to the queue's AF_XDP socket, preceded by its arrival time. */
+__noinline int to_processor(struct xdp_md *ctx, __u32 vlan)
+{
+	struct row_key key = { ctx->ingress_ifindex, vlan };
+	struct row *row = bpf_map_lookup_elem(&rows, &key);
+	void *frame = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
+	__u32 socket = ctx->rx_queue_index;
+	__u64 *stamp;
+
+	if (!row || socket >= QUEUES || frame + ETH_HLEN > end || frame + LONGEST < end)
+		return XDP_PASS;
+	if (!same_mac(frame, row->macs[0]) && !same_mac(frame, row->macs[1]) && !same_mac(frame, row->macs[2]))
+		return XDP_PASS;
+	socket += row->first;
+	if (!element(&processors, socket) || bpf_xdp_adjust_head(ctx, -(int)sizeof(*stamp)))
+		return XDP_PASS;
+	stamp = (void *)(long)ctx->data;
+	if ((void *)(stamp + 1) > (void *)(long)ctx->data_end)
+		return XDP_DROP;
+	*stamp = bpf_ktime_get_ns();
+	return bpf_redirect_map(&processors, socket, XDP_DROP);
+}
+
+/* Replaces the `l2` bytes of Ethernet header and tag, cuts `excess` bytes from the end, and redirects the frame. */
+__noinline int xdp_send(struct xdp_md *ctx, const struct next_hop *to, __u32 l2, __u32 excess)
+{
+	half *frame;
+	int shift;
+
+	if (!to)
+		return XDP_DROP;
+	shift = l2 - (to->vlan ? ETH_HLEN + VLAN_HLEN : ETH_HLEN);
+	if ((excess && bpf_xdp_adjust_tail(ctx, -(int)excess)) || (shift && bpf_xdp_adjust_head(ctx, shift)))
+		return XDP_DROP;
+	frame = (void *)(long)ctx->data;
+	if ((void *)(frame + 8) > (void *)(long)ctx->data_end)
+		return XDP_DROP;
+	__builtin_memcpy(frame, to->dst, ETH_ALEN);
+	__builtin_memcpy(frame + 3, to->src, ETH_ALEN);
+	if (to->vlan) {
+		frame[6] = bpf_htons(ETH_P_8021Q);
+		frame[7] = bpf_htons(to->vlan);
+	}
+	return bpf_redirect(to->ifindex, 0);
+}
+
+static __always_inline int may_redirect(const struct route *route)
+{
+	struct interface *in = element(&interfaces, route->decision.interface);
+	__u32 hooks = in ? in->hooks : 0;
+
+	return (hooks & HOOK_GENERIC) || ((hooks & HOOK_NATIVE) && bpf_get_smp_processor_id() < route->to.xdp_cpus);
+}
+
+static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int is_v6)
+{
+	void *frame = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end, *l3 = frame + l2;
+	struct control *now = element(&control, 0);
+	__u64 time = bpf_ktime_get_coarse_ns();
+	__u32 available = end - l3;
+	struct packet packet;
+	struct change change;
+	struct route route;
+	struct flow *flow;
+
+	if (!now || !any_is_open(now, time))
+		return XDP_PASS;
+	packet.key.ifindex = ctx->ingress_ifindex;
+	packet.key.vlan = vlan;
+	if (!parse(l3, end, available, &packet, is_v6) || lacks_sum(ctx, &packet, l2, is_v6))
+		return XDP_PASS;
+	flow = find_route(&packet, frame, packet.length, now, time, &route, is_v6);
+	if (!flow) {
+		/* The node's own connections use a separate packet socket. */
+		if (packet.key.protocol == IPPROTO_TCP && (bpf_ntohs(packet.key.ports[1]) & CALLERS_MASK) == CALLERS)
+			return XDP_PASS;
+		return to_processor(ctx, vlan);
+	}
+	if (!may_redirect(&route))
+		return XDP_PASS;
+	count_flow(flow, packet.length, time);
+
+	change = rewrite(l3, &packet, &route.decision, is_v6);
+	if (change.ports) {
+		half *sum = l3 + IP_HLEN(is_v6) + checksum_at(packet.key.protocol);
+		__u16 new;
+
+		/* `parse` has checked this, but the verifier of Linux 6.1 forgets the protocol in between. */
+		if ((void *)(sum + 1) > end)
+			return XDP_DROP;
+		new = changed(*sum, change.pseudo_header + change.ports);
+		if (packet.key.protocol != IPPROTO_UDP)
+			*sum = new;
+		else if (*sum)
+			*sum = new ? new : 0xffff;
+	}
+	count_forwarded(route.decision.interface, route.to.interface, route.decision.groups, packet.length);
+	return xdp_send(ctx, &route.to, l2, trailer(available, packet.length));
+}
+
+SEC("xdp")
+int fast_path(struct xdp_md *ctx)
+{
+	half *frame = (void *)(long)ctx->data;
+	__u32 l2 = ETH_HLEN;
+	__u16 type, vlan = 0;
+
+	if ((void *)frame + ETH_HLEN + VLAN_HLEN > (void *)(long)ctx->data_end)
+		return XDP_PASS;
+	type = frame[6];
+	if (type == bpf_htons(ETH_P_8021Q)) {
+		vlan = bpf_ntohs(frame[7]) & VLAN_ID_MASK;
+		type = frame[8];
+		l2 += VLAN_HLEN;
+	}
+	if (type == bpf_htons(ETH_P_IP))
+		return xdp_ip(ctx, l2, vlan, 0);
+	if (type == bpf_htons(ETH_P_IPV6))
+		return xdp_ip(ctx, l2, vlan, 1);
+	return XDP_PASS;
+}

@@ -1,0 +1,113 @@
+//! The per-interface maps: enabled hooks and traffic counters.
+
+use std::collections::VecDeque;
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use aya::maps::{Array, HashMap, IterableMap, MapData, PerCpuArray, PerCpuValues};
+use types::VlanId;
+
+use crate::device::{DevicePlace, Mode};
+use crate::error::LoadError;
+use crate::layout::{HOOK_GENERIC, HOOK_NATIVE, HOOK_TC, INTERFACES, MAX_MISSED};
+use crate::syscall::share_u32;
+
+/// What the fast path has forwarded. A GSO frame counts as one packet.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Traffic {
+    /// Packets that arrived on the interface.
+    pub rx_packets: u64,
+    /// Their bytes, with an untagged Ethernet header.
+    pub rx_bytes: u64,
+    /// Packets that left by it.
+    pub tx_packets: u64,
+    /// Their bytes, with an untagged Ethernet header.
+    pub tx_bytes: u64,
+}
+
+/// The interfaces that the programs know.
+pub struct Interfaces {
+    /// `struct interface`, by slot.
+    states: &'static [[AtomicU32; 2]],
+    traffic: PerCpuArray<MapData, [u64; 4]>,
+    trunks: HashMap<MapData, u32, u32>,
+    free: VecDeque<u16>,
+}
+
+impl Interfaces {
+    pub(crate) fn new(
+        states: &Array<MapData, [u32; 2]>,
+        traffic: PerCpuArray<MapData, [u64; 4]>,
+        trunks: HashMap<MapData, u32, u32>,
+    ) -> Result<Self, LoadError> {
+        let words = share_u32(states.map().fd().as_fd(), 2 * usize::from(INTERFACES));
+        Ok(Self {
+            states: words.map_err(LoadError::Share)?.as_chunks().0,
+            traffic,
+            trunks,
+            free: (0..INTERFACES).collect(),
+        })
+    }
+
+    /// Adds an interface, with zeroed counters and no hook enabled.
+    pub fn add(&mut self, ifindex: u32, vlan: VlanId) -> Result<DevicePlace, LoadError> {
+        let slot = self.free.pop_front();
+        let slot = slot.ok_or(LoadError::Full(INTERFACES, "interfaces"))?;
+        let cpus = self.traffic.get(&slot.into(), 0)?.len();
+        let zeros = PerCpuValues::try_from(vec![[0; 4]; cpus]).map_err(LoadError::Share)?;
+        self.traffic.set(slot.into(), zeros, 0)?;
+        Ok(DevicePlace {
+            ifindex,
+            vlan,
+            slot,
+        })
+    }
+
+    /// Frees an interface's slot. The caller must start a new generation.
+    pub fn remove(&mut self, place: DevicePlace) {
+        self.enable(place, []);
+        self.free.push_back(place.slot);
+    }
+
+    /// Selects the hooks that forward frames from `place`, and ends a [stall](Self::is_stalled).
+    pub fn enable(&self, place: DevicePlace, modes: impl IntoIterator<Item = Mode>) {
+        let bits = modes.into_iter().map(|mode| match mode {
+            Mode::Driver => HOOK_NATIVE,
+            Mode::Generic => HOOK_GENERIC,
+            Mode::Tc => HOOK_TC,
+        });
+        if let Some([hooks, missed]) = self.states.get(usize::from(place.slot)) {
+            hooks.store(bits.fold(0, |all, bit| all | bit), Ordering::Relaxed);
+            missed.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the socket filter has stopped claiming frames, because the TC program no longer runs.
+    pub fn is_stalled(&self, place: DevicePlace) -> bool {
+        let state = self.states.get(usize::from(place.slot));
+        state.is_some_and(|[_, missed]| missed.load(Ordering::Relaxed) >= MAX_MISSED)
+    }
+
+    /// Sets whether the socket filter admits tagged frames of a device.
+    pub fn set_trunk(&mut self, ifindex: u32, is_trunk: bool) -> Result<(), LoadError> {
+        match (is_trunk, self.trunks.get(&ifindex, 0).is_ok()) {
+            (true, false) => Ok(self.trunks.insert(ifindex, 1, 0)?),
+            (false, true) => Ok(self.trunks.remove(&ifindex)?),
+            (true, true) | (false, false) => Ok(()),
+        }
+    }
+
+    /// The counters of an interface, summed over all CPUs.
+    pub fn traffic(&self, place: DevicePlace) -> Result<Traffic, LoadError> {
+        let mut sum = Traffic::default();
+        for [rx_packets, rx_bytes, tx_packets, tx_bytes] in
+            self.traffic.get(&place.slot.into(), 0)?.iter()
+        {
+            sum.rx_packets += rx_packets;
+            sum.rx_bytes += rx_bytes;
+            sum.tx_packets += tx_packets;
+            sum.tx_bytes += tx_bytes;
+        }
+        Ok(sum)
+    }
+}
