@@ -1,4 +1,4 @@
-//! Tests that the XDP fast path and a worker produce identical frames.
+//! Tests that XDP, TC and a worker produce identical frames.
 //!
 //! Loading a program takes root: `cargo test --workspace --test kernel`.
 
@@ -16,6 +16,8 @@ mod partial;
 #[allow(dead_code, reason = "the other tests of the bench need more of it")]
 #[path = "pipeline/support/mod.rs"]
 mod support;
+#[path = "../xdp/tests/tap/mod.rs"]
+mod tap;
 
 use std::cell::{Cell, RefCell};
 
@@ -29,7 +31,7 @@ use support::{
     LAN_VIRTUAL_V6, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, from_server, source_port,
 };
 use types::{EpochGate, GroupId, Instant};
-use xdp::{DevicePlace, Flow, Flows, Mode, NextHop, NextHops, Place, Program, Takes};
+use xdp::{DevicePlace, Flow, Flows, Mode, NextHop, NextHops, Place, Program};
 
 /// The loopback device of a new network namespace, which stands for all three of the bench.
 const DEVICE: u32 = 1;
@@ -45,7 +47,9 @@ struct Kernel {
     program: Program,
     flows: Flows,
     next_hops: NextHops,
-    device: DevicePlace,
+    tap: tap::Tap,
+    /// For XDP and for TC.
+    devices: [DevicePlace; 2],
 }
 
 impl Kernel {
@@ -57,18 +61,33 @@ impl Kernel {
         gate.open(EPOCH);
         control.set_generation(1);
         let device = program.attach(DEVICE, Mode::Generic).unwrap();
+        let (tap, tc_device) = tap::Tap::attach(&mut program);
         let flows = program.flows().unwrap();
         Self {
             program,
             flows,
             next_hops,
-            device,
+            tap,
+            devices: [device, tc_device],
         }
+    }
+
+    /// The frame that both levels send.
+    fn run(&self, frame: &[u8]) -> Option<Vec<u8>> {
+        let by_tc = self.tap.run(frame);
+        // XDP leaves these to TC.
+        if !partial::is_left_to_card(frame) {
+            assert_eq!(self.program.rehearse(DEVICE, frame).unwrap(), by_tc);
+        }
+        by_tc
     }
 
     /// As the data plane does it for its workers.
     fn learn(&mut self, offloaded: &[FlowEntry]) {
-        for (place, entry) in Place::all().zip(offloaded) {
+        let entries = offloaded
+            .iter()
+            .flat_map(|it| self.devices.map(|device| (device, it)));
+        for (place, (device, entry)) in Place::all().zip(entries) {
             let NeighborKey { interface, ip } = entry.neighbor;
             let (dst, src, mtu) = match (interface.0, ip.is_ipv6()) {
                 (1, false) => (CLIENT_MAC, LAN_VIRTUAL, 1500),
@@ -78,8 +97,9 @@ impl Kernel {
                 (other, _) => panic!("nothing leaves by interface {other}"),
             };
             let next_hop = NextHop {
-                egress: self.device,
-                takes: Takes::All,
+                egress: device,
+                xdp_cpus: 0,
+                to_peer: false,
                 dst,
                 src,
                 own: src,
@@ -87,7 +107,7 @@ impl Kernel {
             };
             self.next_hops.set(place, Some(next_hop));
             self.flows.put(&Flow {
-                ingress: self.device,
+                ingress: device,
                 mac: entry.mac,
                 arrives: entry.arrives,
                 leaves: entry.leaves,
@@ -223,7 +243,7 @@ fn a_packet_that_is_cut_off_at_any_length_passes_on_neither_path() {
         // The kernel tries nothing shorter than an Ethernet header.
         for length in 14..=frame.len() {
             let cut = &frame[..length];
-            let by_kernel = kernel.program.rehearse(DEVICE, cut).unwrap().is_some();
+            let by_kernel = kernel.run(cut).is_some();
             let by_processor = bench.receive(packet.ingress(), cut.to_vec()).is_ok();
             let is_whole = length == frame.len();
             assert_eq!(
@@ -277,7 +297,7 @@ fn the_fast_path_sends_what_its_session_processor_would_send() {
     let (bench, fast) = (RefCell::new(bench), Cell::new(0_u32));
     let case = |packet: Packet| {
         let frame = packet.frame(ports);
-        let by_kernel = kernel.program.rehearse(DEVICE, &frame).unwrap();
+        let by_kernel = kernel.run(&frame);
         let is_plain = packet.is_plain() && !partial::looks_left_to_card(&frame);
         let mut bench = bench.borrow_mut();
         let outcome = bench.receive(packet.ingress(), frame);

@@ -240,6 +240,7 @@ fn unsafe_code_lives_only_where_the_architecture_says() {
         "proto/runtime/src/scheduling.rs",
         "forwarding/xdp/src/receiver.rs",
         "forwarding/xdp/src/syscall.rs",
+        "forwarding/xdp/tests/tap/mod.rs",
         "vrrp/src/socket.rs",
         "integration/lab/src/sys.rs",
         "integration/lab/src/sys/packet_ring.rs",

@@ -147,7 +147,8 @@ impl PortOpener<'_> {
         }
         let fanout = self.is_shared.then(|| fanout(device));
         let mut port = self.devices.open(interface, device, link.kind, fanout)?;
-        if let Some(fast_path) = self.fast_path { fast_path.filter(port.as_ref(), device);
+        if let Some(fast_path) = self.fast_path {
+            fast_path.filter(port.as_ref(), device);
             let receivers = self
                 .dealt_to
                 .map(|workers| fast_path.receivers(interface, device, (self.worker, workers)));

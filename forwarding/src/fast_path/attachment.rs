@@ -52,8 +52,9 @@ impl Attachment {
 struct Hooks {
     xdp: Result<Mode, String>,
     tc: Result<Mode, String>,
-    /// A tagged frame can look untagged to XDP.
-    hides_tags: bool,
+    /// The peer of a veth can pass the outer tag as metadata, which XDP cannot see.
+    is_veth: bool,
+    strips_tags: bool,
 }
 
 /// The programs and the devices that they are attached to.
@@ -170,9 +171,10 @@ impl Attacher {
         };
         self.places.insert(key, place);
 
-        let is_forced = preference == Preference::Xdp && plan.vlan.is_tagged();
+        let is_trusted = preference == Preference::Untagged && plan.vlan.is_tagged();
+        let hides_tags = hooks.strips_tags || (hooks.is_veth && !is_trusted);
         let xdp = match &hooks.xdp {
-            Ok(_) if is_trunk && hooks.hides_tags && !is_forced => Err(HIDDEN_TAGS.to_owned()),
+            Ok(_) if is_trunk && hides_tags => Err(HIDDEN_TAGS.to_owned()),
             other => other.clone(),
         };
         let tc = self
@@ -214,7 +216,8 @@ fn attach_device(
         tracing::warn!(device = name, reason, "the TC fast path is unavailable");
     }
     Hooks {
-        hides_tags: facts.is_veth() || strips_tags(name),
+        is_veth: facts.is_veth(),
+        strips_tags: strips_tags(name),
         xdp,
         tc,
     }

@@ -41,7 +41,7 @@ impl Facts {
         match (preference, self.features) {
             (Preference::Tc, _) => Some("node.toml selects TC"),
             _ if is_stacked => Some("the device receives through another device"),
-            (Preference::Auto | Preference::Untagged, _) if may_hide_tags => Some(HIDDEN_TAGS),
+            (Preference::Auto | Preference::Xdp, _) if may_hide_tags => Some(HIDDEN_TAGS),
             (Preference::Xdp | Preference::Untagged, _) => None,
             (Preference::Auto, None) => {
                 Some("Linux before 6.3 does not report which devices accept XDP redirects")
@@ -87,7 +87,7 @@ mod tests {
             ("virtio_net", pci, full, false, [false, true, true]),
             ("veth", "", full, false, [true, true, true]),
             ("veth", "", unprepared, false, [false, true, true]),
-            ("veth", "", full, true, [false, false, true]),
+            ("veth", "", full, true, [false, true, false]),
             ("bonding", "", full, false, [false; 3]),
             ("bridge", "N/A", None, false, [false; 3]),
             ("hv_netvsc", "vmbus", full, false, [false; 3]),

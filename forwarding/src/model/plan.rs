@@ -41,7 +41,7 @@ pub enum FastPathPreference {
     Xdp,
     /// TC only.
     Tc,
-    /// Native or generic XDP, also on devices that hide VLAN tags, unless they are trunks.
+    /// Native or generic XDP, also on devices that hide VLAN tags.
     Untagged,
 }
 

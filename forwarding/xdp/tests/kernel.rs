@@ -15,7 +15,11 @@ mod groups;
 mod naive;
 mod owner;
 mod partial;
+mod reuse;
 mod rig;
+mod tap;
+mod tc;
+mod vlans;
 
 use std::time::Duration;
 
@@ -29,9 +33,18 @@ use types::{Endpoint, Epoch, FlowKey, GroupId, Instant, Protocol};
 use wire::packet::{Frame, parse};
 use xdp::Flow;
 
-#[test]
-fn every_packet_leaves_as_its_session_processor_would_send_it() {
-    let bench = std::cell::RefCell::new(Bench::new());
+crate::rig::at_both_levels!(
+    every_packet_leaves_as_its_session_processor_would_send_it,
+    a_damaged_packet_never_passes_alone,
+    answers_to_the_nodes_pings_are_left_to_the_node,
+    what_begins_like_a_peers_metadata_is_left_to_the_session_processor,
+    a_decision_is_repeated_only_while_it_stands,
+    nothing_is_forwarded_when_the_gate_is_not_vouched_for_any_more,
+    every_packet_is_counted
+);
+
+fn every_packet_leaves_as_its_session_processor_would_send_it(bench: Bench) {
+    let bench = std::cell::RefCell::new(bench);
     let forwarded = std::cell::Cell::new(0_u32);
     let case = |((spec, src, dst), dice): ((Spec, Endpoint, Endpoint), u8)| {
         let mut bench = bench.borrow_mut();
@@ -55,9 +68,8 @@ fn every_packet_leaves_as_its_session_processor_would_send_it() {
 }
 
 /// Cut off at every length, or with any byte changed, a frame passes only if a session processor would pass it as well.
-#[test]
-fn a_damaged_packet_never_passes_alone() {
-    let bench = std::cell::RefCell::new(Bench::new());
+fn a_damaged_packet_never_passes_alone(bench: Bench) {
+    let bench = std::cell::RefCell::new(bench);
     let case = |(spec, at, byte): (Spec, usize, u8)| {
         let mut bench = bench.borrow_mut();
         let spec = mostly_plain(spec, byte);
@@ -74,6 +86,10 @@ fn a_damaged_packet_never_passes_alone() {
                 Ok(Frame::Ip(ip)) => ip.flow_key() == Some(key),
                 Ok(Frame::Arp(_)) | Err(_) => false,
             };
+            // TC knows that such a checksum is merely wrong, and forwards the packet.
+            if bench.tap.is_some() && partial::is_left_to_card(damaged) {
+                continue;
+            }
             let expected = expected(damaged, &key).filter(|_| known);
             prop_assert_eq!(bench.run(damaged), expected);
         }
@@ -85,9 +101,7 @@ fn a_damaged_packet_never_passes_alone() {
 }
 
 /// One identifier of 65 536 is that of the node's own pings, and a session may have it as well.
-#[test]
-fn answers_to_the_nodes_pings_are_left_to_the_node() {
-    let mut bench = Bench::new();
+fn answers_to_the_nodes_pings_are_left_to_the_node(mut bench: Bench) {
     for (id, passes) in [(wire::presence::PING, false), (7, true)] {
         let dst = Endpoint {
             port: id,
@@ -110,9 +124,7 @@ fn answers_to_the_nodes_pings_are_left_to_the_node() {
     }
 }
 
-#[test]
-fn what_begins_like_a_peers_metadata_is_left_to_the_session_processor() {
-    let mut bench = Bench::new();
+fn what_begins_like_a_peers_metadata_is_left_to_the_session_processor(mut bench: Bench) {
     let tcp = |options| naive::Transport::Tcp {
         seq: 1,
         ack: 2,
@@ -139,9 +151,7 @@ fn what_begins_like_a_peers_metadata_is_left_to_the_session_processor() {
     }
 }
 
-#[test]
-fn a_decision_is_repeated_only_while_it_stands() {
-    let mut bench = Bench::new();
+fn a_decision_is_repeated_only_while_it_stands(mut bench: Bench) {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
@@ -192,9 +202,7 @@ fn a_decision_is_repeated_only_while_it_stands() {
 }
 
 /// Another node may have taken over from one that stands still, and nobody here could say so.
-#[test]
-fn nothing_is_forwarded_when_the_gate_is_not_vouched_for_any_more() {
-    let mut bench = Bench::new();
+fn nothing_is_forwarded_when_the_gate_is_not_vouched_for_any_more(mut bench: Bench) {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
@@ -267,9 +275,7 @@ fn a_packet_whose_checksum_only_looks_so_stays_in_the_kernel() {
     }
 }
 
-#[test]
-fn every_packet_is_counted() {
-    let mut bench = Bench::new();
+fn every_packet_is_counted(mut bench: Bench) {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
@@ -285,7 +291,7 @@ fn every_packet_is_counted() {
     let length = u64::try_from(frame.len() - 14).unwrap();
     assert_eq!((usage.packets, usage.bytes), (5, 5 * length));
     assert!(usage.idle.unwrap() < Duration::from_secs(1));
-    let traffic = bench.program.traffic(place).unwrap();
+    let traffic = bench.program.interfaces.traffic(place).unwrap();
     assert_eq!((traffic.rx_packets, traffic.tx_packets), (5, 5));
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod capacity;
 pub(crate) mod differential;
+pub(crate) mod fast_path;
 pub(crate) mod link_layer;
 pub(crate) mod local_services;
 pub(crate) mod trunks;

@@ -42,6 +42,7 @@ const SUITES: &[Suite] = &[
     ("svr_peers", svr_peers::CASES),
     ("peers", peers::CASES),
     ("differential", gateway::differential::CASES),
+    ("fast_path", gateway::fast_path::CASES),
     ("capacity", gateway::capacity::CASES),
     ("uplinks", gateway::uplinks::CASES),
     ("trunks", gateway::trunks::CASES),

@@ -52,7 +52,7 @@ pub(crate) const CASES: &[Case] = &[
     ),
     case!(where_the_program_is_first_packets_are_taken_at_the_driver),
     case!(where_a_driver_refuses_the_program_it_runs_behind_it),
-    case!(the_program_keeps_off_a_device_that_hides_vlan_tags),
+    case!(generic_xdp_keeps_off_a_device_that_hides_vlan_tags),
     case!(ethtool_says_that_tags_of_both_kinds_stay_in_the_frames),
 ];
 
@@ -111,15 +111,14 @@ fn tshark_reads_every_frame_without_a_complaint(sandbox: &Sandbox) -> Result<()>
 }
 
 fn where_the_program_is_first_packets_are_taken_at_the_driver(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = with_xdp_links(sandbox)?;
     let reply = pair.show(active, "interfaces")?;
     let interfaces = reply.get("interfaces").and_then(Value::as_array);
     let interfaces = interfaces.context("there are interfaces")?;
     for interface in interfaces {
         let says = |name| interface.get(name).and_then(Value::as_str);
-        // The bridge of this laboratory takes no redirected frames, which is another matter.
-        let is_there = says("fast_path") == Some("xdp")
-            || says("fast_path_missing") == Some("the device does not accept XDP redirects");
+        let is_there = says("fast_path") != Some("no");
+        ensure!(!is_there || says("fast_path") == Some("xdp"), "{interface}");
         // A user's laboratory has no right to either.
         let expected = if is_there { "af-xdp" } else { "raw" };
         ensure!(says("port") == Some(expected), "{interface}");
@@ -136,7 +135,7 @@ fn where_the_program_is_first_packets_are_taken_at_the_driver(sandbox: &Sandbox)
     bulk(&mut client, &mut server)
 }
 
-/// The LAN's does. What the WAN's driver redirected there would vanish, so answers have to take the long way.
+/// The LAN's driver refuses. It takes no native redirects either, so TC forwards the replies.
 fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Result<()> {
     const EXCHANGES: u64 = 100;
     let (pair, active) = with_jumbo_lan(sandbox, "untagged")?;
@@ -154,7 +153,7 @@ fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Re
             there_and_back(&client, &server, 500, seen)?;
         }
     }
-    let answers = 2 * EXCHANGES;
+
     let reply = pair.show(active, "system utilization session-processors")?;
     let processors = reply.get("processors").and_then(Value::as_array);
     let slow: u64 = processors
@@ -162,28 +161,34 @@ fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Re
         .flatten()
         .map(|it| count(it, "forwarded"))
         .sum();
-    ensure!(slow >= answers, "{reply}");
-    ensure!((slow < answers + EXCHANGES) == has_program, "{reply}");
+
+    ensure!((slow < EXCHANGES) == has_program, "{reply}");
 
     let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
     bulk(&mut client, &mut server)
 }
 
-fn the_program_keeps_off_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = with_jumbo_lan(sandbox, "auto")?;
+fn generic_xdp_keeps_off_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = with_jumbo_lan(sandbox, "xdp")?;
     let shown = pair.show(active, "interfaces")?.to_string();
     ensure!(!shown.contains("xdp-generic"), "{shown}");
     ensure!(
-        shown.contains("cannot see VLAN tags") == shown.contains("af-xdp"),
+        shown.contains("no native XDP") == shown.contains("af-xdp"),
         "{shown}"
     );
     Ok(())
 }
 
 fn ethtool_says_that_tags_of_both_kinds_stay_in_the_frames(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = with_xdp_links(sandbox)?;
+    // Only XDP needs the change, and it needs root.
+    let has_xdp = pair
+        .show(active, "interfaces")?
+        .to_string()
+        .contains("af-xdp");
+    let state = if has_xdp { "off" } else { "on" };
     // The HA link is not the data plane's, and is as the kernel has made it.
-    for (device, state) in [("lan0", "off"), ("wan0", "off"), ("ha0", "on")] {
+    for (device, state) in [("lan0", state), ("wan0", state), ("ha0", "on")] {
         let mut ethtool = Command::new(program("ethtool")?);
         ethtool.args(["--show-features", device]);
         let said = pair.network.node(active).host.run(|| ethtool.output())??;
@@ -194,6 +199,17 @@ fn ethtool_says_that_tags_of_both_kinds_stay_in_the_frames(sandbox: &Sandbox) ->
         }
     }
     Ok(())
+}
+
+/// A pair on links for which `auto` chooses XDP, and its active node.
+fn with_xdp_links(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    pair.network.take_redirected()?;
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    let active = pair.ready()?;
+    Ok((pair, active))
 }
 
 /// A pair whose drivers on the LAN take no program, and its active node.

@@ -50,13 +50,17 @@ impl PacketSocket {
         let socket = Self {
             fd: socket.into(),
             ifindex: c_int::try_from(ifindex).map_err(io::Error::other)?,
-            bypasses_qdisc: true,
+            bypasses_qdisc: !xdp::has_shaper(ifindex).unwrap_or(false),
         };
         socket.set(libc::SOL_PACKET, libc::PACKET_VNET_HDR, &1_i32)?;
         socket.set(libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1_i32)?;
         socket.set(libc::SOL_PACKET, libc::PACKET_AUXDATA, &1_i32)?;
         socket.filter(&UNTAGGED_ONLY)?;
-        socket.set(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &1_i32)?;
+        socket.set(
+            libc::SOL_PACKET,
+            libc::PACKET_QDISC_BYPASS,
+            &i32::from(socket.bypasses_qdisc),
+        )?;
         socket.set_buffer(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER)?;
         socket.set_buffer(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER)?;
         Ok(socket)

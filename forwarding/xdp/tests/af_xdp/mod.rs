@@ -29,7 +29,10 @@ fn on_loopback() -> (Bench, Receiver) {
 #[test]
 fn answers_to_the_node_s_own_pings_are_for_its_socket_at_the_kernel() {
     let (mut bench, mut receiver) = on_loopback();
-    bench.program.take_for(DEVICE, [MacAddr::ZERO; 3]).unwrap();
+    bench
+        .program
+        .take_for(bench.device, [MacAddr::ZERO; 3])
+        .unwrap();
     let sender = Sender::of(SockProtocol::Icmp);
     for (id, is_own) in [(77, false), (wire::presence::PING, true)] {
         sender.send(&reply(id));
@@ -45,7 +48,10 @@ fn answers_to_the_node_s_own_pings_are_for_its_socket_at_the_kernel() {
 #[test]
 fn a_peer_s_hello_gets_past_a_queue_that_is_full() {
     let (mut bench, mut receiver) = on_loopback();
-    bench.program.take_for(DEVICE, [MacAddr::ZERO; 3]).unwrap();
+    bench
+        .program
+        .take_for(bench.device, [MacAddr::ZERO; 3])
+        .unwrap();
     let behind = UdpSocket::bind((Ipv4Addr::LOCALHOST, wire::svr::PORT)).unwrap();
     behind
         .set_read_timeout(Some(Duration::from_secs(5)))
@@ -76,11 +82,11 @@ fn a_session_processor_takes_at_the_driver_what_is_not_forwarded() {
     let sender = Sender::of(SockProtocol::Icmp);
 
     // Frames on this device are for nobody in particular.
-    program.take_for(DEVICE, [OURS; 3]).unwrap();
+    program.take_for(bench.device, [OURS; 3]).unwrap();
     sender.send(&echo.request(0));
     assert!(sender.hears_reply(), "what is for others is theirs");
     program
-        .take_for(DEVICE, [OURS, NEIGHBOR, MacAddr::ZERO])
+        .take_for(bench.device, [OURS, NEIGHBOR, MacAddr::ZERO])
         .unwrap();
     sender.send(&echo.request(1));
     sender.send(&echo.request(2));

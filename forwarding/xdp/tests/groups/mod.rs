@@ -6,9 +6,13 @@ use xdp::{Flow, Groups};
 use crate::rig::{Bench, DEVICES, OURS};
 use crate::sample;
 
-#[test]
-fn a_flow_is_repeated_where_it_comes_in_and_is_owned_and_shows_no_foreign_address() {
-    let mut bench = Bench::new();
+crate::rig::at_both_levels!(
+    a_flow_is_repeated_where_it_comes_in_and_is_owned_and_shows_no_foreign_address
+);
+
+fn a_flow_is_repeated_where_it_comes_in_and_is_owned_and_shows_no_foreign_address(
+    mut bench: Bench,
+) {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let other = EpochGate::closed();

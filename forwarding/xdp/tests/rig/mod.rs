@@ -1,4 +1,4 @@
-//! A test fixture: the XDP program with one device and neighbour, and the reference output of a
+//! A test fixture: one fast path level with one device and neighbour, and the reference output of a
 //! worker.
 
 use std::time::Duration;
@@ -8,12 +8,11 @@ use proptest::test_runner::{Config, TestRunner};
 use types::{Endpoint, Epoch, EpochGate, FlowKey, GroupId, Instant, MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
-use xdp::{
-    Control, DevicePlace, Flow, Flows, Groups, Mode, NextHop, NextHops, Place, Program, Takes,
-};
+use xdp::{Control, DevicePlace, Flow, Flows, Groups, Mode, NextHop, NextHops, Place, Program};
 
 use crate::naive::{Spec, Transport};
 use crate::partial;
+use crate::tap::Tap;
 
 /// Bytes of a frame without its check sequence; shorter ones are filled up.
 const SHORTEST: usize = 60;
@@ -29,6 +28,24 @@ pub(crate) const OURS: MacAddr = MacAddr([2, 0, 0, 0, 9, 1]);
 /// The device's own, when the other one is a virtual router's.
 pub(crate) const DEVICES: MacAddr = MacAddr([2, 0, 0, 0, 9, 2]);
 
+/// Defines a test for each level from functions that take a [`Bench`].
+macro_rules! at_both_levels {
+    ($($name:ident),* $(,)?) => {$(
+        mod $name {
+            #[test]
+            fn xdp() {
+                super::$name(crate::rig::Bench::new());
+            }
+
+            #[test]
+            fn tc() {
+                super::$name(crate::rig::Bench::at(xdp::Mode::Tc));
+            }
+        }
+    )*};
+}
+pub(crate) use at_both_levels;
+
 /// The program in the kernel, at one device, with one neighbour.
 pub(crate) struct Bench {
     pub(crate) program: Program,
@@ -38,16 +55,25 @@ pub(crate) struct Bench {
     pub(crate) flows: Flows,
     pub(crate) device: DevicePlace,
     pub(crate) neighbor: Place,
+    /// Present at the TC level.
+    pub(crate) tap: Option<Tap>,
 }
 
 impl Bench {
     pub(crate) fn new() -> Self {
+        Self::at(Mode::Generic)
+    }
+
+    pub(crate) fn at(level: Mode) -> Self {
         unshare(CloneFlags::CLONE_NEWNET).expect("root may have a network namespace of its own");
         let (mut program, control, mut next_hops) =
             Program::load(64).expect("root may load programs");
-        let device = program
-            .attach(DEVICE, Mode::Generic)
-            .expect("every device takes a generic program");
+        let (tap, device) = if level == Mode::Tc {
+            let (tap, device) = Tap::attach(&mut program);
+            (Some(tap), device)
+        } else {
+            (None, program.attach(DEVICE, level).unwrap())
+        };
         let gate = EpochGate::closed();
         gate.copy_to(control.gate(GroupId::First, Instant::START + AGE).unwrap());
         gate.open(Epoch(EPOCH));
@@ -63,6 +89,7 @@ impl Bench {
             flows,
             device,
             neighbor,
+            tap,
         }
     }
 
@@ -89,14 +116,18 @@ impl Bench {
     }
 
     pub(crate) fn run(&self, frame: &[u8]) -> Option<Vec<u8>> {
-        self.program.rehearse(DEVICE, frame).unwrap()
+        match &self.tap {
+            Some(tap) => tap.run(frame),
+            None => self.program.rehearse(DEVICE, frame).unwrap(),
+        }
     }
 }
 
 pub(crate) fn next_hop(device: DevicePlace, mtu: u16) -> NextHop {
     NextHop {
         egress: device,
-        takes: Takes::All,
+        xdp_cpus: u16::MAX,
+        to_peer: false,
         dst: NEIGHBOR,
         src: OURS,
         own: DEVICES,

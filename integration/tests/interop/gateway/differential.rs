@@ -22,13 +22,14 @@ use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("with_the_fast_path", |sandbox| compare(sandbox, "auto", 1)).exclusive(),
+    Case::new("with_xdp", |sandbox| compare(sandbox, "xdp", 9)).exclusive(),
     Case::new("without_the_fast_path", |sandbox| {
         compare(sandbox, "off", 2)
     })
     .exclusive(),
     Case::new("more_seeds", |sandbox| {
         (3..9)
-            .zip(["auto", "off"].repeat(3))
+            .zip(["tc", "xdp", "off"].repeat(2))
             .try_for_each(|(seed, mode)| compare(sandbox, mode, seed))
     })
     .slow()

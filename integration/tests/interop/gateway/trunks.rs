@@ -19,7 +19,12 @@ use types::VlanId;
 use super::run;
 use crate::TANDEM;
 
-pub(crate) const CASES: &[Case] = &[case!(in_user_space), case!(with_tc), case!(with_xdp)];
+pub(crate) const CASES: &[Case] = &[
+    case!(in_user_space),
+    case!(with_tc),
+    case!(with_xdp),
+    case!(with_xdp_and_inline_tags),
+];
 
 fn in_user_space(sandbox: &Sandbox) -> Result<()> {
     scenario(sandbox, "off")
@@ -31,6 +36,11 @@ fn with_tc(sandbox: &Sandbox) -> Result<()> {
 
 fn with_xdp(sandbox: &Sandbox) -> Result<()> {
     scenario(sandbox, "xdp")
+}
+
+/// The only setting that runs XDP on a veth trunk.
+fn with_xdp_and_inline_tags(sandbox: &Sandbox) -> Result<()> {
+    scenario(sandbox, "untagged")
 }
 
 const fn address(vlan: u8) -> Ipv4Addr {
@@ -90,6 +100,13 @@ fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
     )?;
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
     pair.network.take_redirected()?;
+    for side in Side::BOTH.into_iter().filter(|_| level == "untagged") {
+        let port = pair.network.node(side).lan.name();
+        run(
+            pair.network.switch.host(),
+            &format!("ethtool -K {port} txvlan off"),
+        )?;
+    }
     let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
 
     let probe = Probe::start(&pair, SERVER.into())?;

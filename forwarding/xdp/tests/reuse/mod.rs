@@ -1,0 +1,36 @@
+//! Tests a map element that the kernel reuses while a packet reads it.
+
+use types::{Endpoint, FlowKey};
+
+use crate::rig::{Bench, expected};
+use crate::sample;
+
+#[test]
+fn a_packet_never_gets_the_translation_of_another_flow() {
+    let bench = Bench::new();
+    let spec = sample();
+    let (frame, key) = (spec.frame(), spec.key());
+    let shifted = |by: u16| FlowKey {
+        src: Endpoint::new(key.src.ip, key.src.port.wrapping_add(by)),
+        ..key
+    };
+    let flows = [
+        bench.flow(&frame, key, shifted(1)),
+        bench.flow(&frame, shifted(2), shifted(3)),
+    ];
+    let wanted = expected(&frame, &shifted(1));
+    let mut writer = bench.program.flows().unwrap();
+    let churn = std::thread::spawn(move || {
+        for flow in flows.iter().cycle().take(200_001) {
+            writer.take(&flows.map(|it| (it.ingress, it.arrives)));
+            writer.put(flow);
+            writer.flush().unwrap();
+        }
+    });
+    while !churn.is_finished() {
+        let sent = bench.run(&frame);
+        assert!(sent.is_none() || sent == wanted, "{sent:02x?}");
+    }
+    churn.join().unwrap();
+    assert_eq!(bench.run(&frame), wanted);
+}

@@ -1,0 +1,104 @@
+//! Runs frames through the kernel's receive path and the TC level, on a TAP device.
+#![expect(unsafe_code, reason = "TUNSETIFF has no safe wrapper")]
+
+use std::fs::{File, OpenOptions};
+use std::io::{Read as _, Write as _};
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::process::Command;
+
+use nix::net::if_::if_nametoindex;
+use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, socket};
+use xdp::{DevicePlace, Mode, Program};
+
+/// `struct virtio_net_hdr`.
+pub(crate) type Offloads = [u8; 10];
+
+/// A device without transmit offloads, and a session processor's socket.
+pub(crate) struct Tap {
+    wire: File,
+    pub(crate) socket: Option<OwnedFd>,
+}
+
+impl Tap {
+    /// Creates the device in the thread's namespace, which must have no other traffic.
+    pub(crate) fn attach(program: &mut Program) -> (Self, DevicePlace) {
+        std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
+        let wire = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .custom_flags(libc::O_NONBLOCK)
+            .open("/dev/net/tun")
+            .unwrap();
+        let flags = libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_VNET_HDR;
+        let mut request = libc::ifreq {
+            ifr_name: [0; libc::IFNAMSIZ],
+            ifr_ifru: libc::__c_anonymous_ifr_ifru {
+                ifru_flags: flags.try_into().unwrap(),
+            },
+        };
+        // SAFETY: the kernel reads and writes only `request`, which outlives the call.
+        let result = unsafe { libc::ioctl(wire.as_raw_fd(), libc::TUNSETIFF, &raw mut request) };
+        assert_eq!(result, 0);
+        let up = Command::new("ip")
+            .args(["link", "set", "tap0", "mtu", "9000", "up"])
+            .status();
+        assert!(up.unwrap().success());
+        let place = program
+            .attach(if_nametoindex("tap0").unwrap(), Mode::Tc)
+            .unwrap();
+        program.interfaces.set_trunk(place.ifindex(), true).unwrap();
+        let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+        let socket = socket(
+            AddressFamily::Packet,
+            SockType::Raw,
+            flags,
+            SockProtocol::EthAll,
+        )
+        .unwrap();
+        program.filter(socket.as_fd()).unwrap();
+        (
+            Self {
+                wire,
+                socket: Some(socket),
+            },
+            place,
+        )
+    }
+
+    /// Returns the frames that leave, and the number that reach the socket. The kernel does all this within `write`.
+    pub(crate) fn send(&self, offloads: Offloads, frame: &[u8]) -> (Vec<Vec<u8>>, usize) {
+        (&self.wire)
+            .write_all(&[&offloads, frame].concat())
+            .unwrap();
+        let sent = std::iter::from_fn(|| {
+            let mut buffer = vec![0; 9100];
+            let length = (&self.wire).read(&mut buffer).ok()?;
+            buffer.truncate(length);
+            Some(buffer.split_off(offloads.len()))
+        });
+        let received = std::iter::from_fn(|| {
+            recv(
+                self.socket.as_ref()?.as_raw_fd(),
+                &mut [0],
+                MsgFlags::empty(),
+            )
+            .ok()
+        });
+        (sent.collect(), received.count())
+    }
+
+    /// Returns the forwarded frame, and checks that it takes exactly one path.
+    pub(crate) fn run(&self, frame: &[u8]) -> Option<Vec<u8>> {
+        let (mut sent, received) = self.send(Offloads::default(), frame);
+        // The filter rejects service tags, and the kernel drops a truncated tag.
+        let is_rejected = matches!(frame.get(12..), Some([0x88, 0xa8, ..]))
+            || (frame.len() < 20 && matches!(frame.get(12..), Some([0x81, 0, ..])));
+        assert_eq!(
+            sent.len() + received,
+            usize::from(!is_rejected),
+            "{frame:02x?}"
+        );
+        sent.pop()
+    }
+}

@@ -1,0 +1,132 @@
+//! Tests of offloads at the TC level, and of the handover from the socket filter.
+
+use std::net::IpAddr;
+
+use types::{Endpoint, FlowKey};
+use wire::packet::{Frame, parse};
+use xdp::{Mode, NextHop};
+
+use crate::naive::{Spec, Transport};
+use crate::rig::{Bench, next_hop};
+use crate::tap::Offloads;
+use crate::vlans::{add_vlan, tagged};
+use crate::{partial, sample};
+
+const V4: [&str; 3] = ["192.0.2.10", "203.0.113.10", "198.51.100.1"];
+const V6: [&str; 3] = ["2001:db8:1::10", "2001:db8:2::10", "2001:db8:3::1"];
+
+/// Offloads a translated TCP flow. Returns a frame of it with a pending checksum, and the translated key.
+fn offloaded_segment(
+    bench: &mut Bench,
+    addresses: [&str; 3],
+    data: &[u8],
+    mss: u16,
+) -> (Offloads, Vec<u8>, FlowKey) {
+    let [src, dst, outside] = addresses.map(|it| it.parse::<IpAddr>().unwrap());
+    let spec = Spec {
+        src: Endpoint::new(src, 40_000),
+        dst: Endpoint::new(dst, 443),
+        transport: Transport::Tcp {
+            seq: 1,
+            ack: 2,
+            flags: 0x10,
+            options: Vec::new(),
+        },
+        data: data.to_vec(),
+        ..sample()
+    };
+    let (mut frame, key) = (spec.frame(), spec.key());
+    let leaves = FlowKey {
+        src: Endpoint::new(outside, 50_000),
+        ..key
+    };
+    bench.teach(&bench.flow(&frame, key, leaves));
+    let (gso_type, l4) = if src.is_ipv4() { (1, 34) } else { (4, 54) };
+    frame.truncate(usize::from(l4) + 20 + data.len());
+    partial::leave_to_card(&mut frame);
+    let kinds = u16::from_ne_bytes([1, if mss == 0 { 0 } else { gso_type }]);
+    let header = [kinds, l4 + 20, mss, l4, 16].map(u16::to_ne_bytes);
+    (header.as_flattened().try_into().unwrap(), frame, leaves)
+}
+
+#[test]
+fn offloaded_checksums_and_segments_are_right_after_translation() {
+    let mut bench = Bench::at(Mode::Tc);
+    let egress = add_vlan(&mut bench, 10);
+    bench
+        .next_hops
+        .set(bench.neighbor, Some(next_hop(egress, 9000)));
+    for addresses in [V4, V6] {
+        for (length, mss, segments) in [(1, 0, 1), (8_900, 0, 1), (60_001, 1_000, 61)] {
+            let data: Vec<u8> = (0..251).cycle().take(length).collect();
+            let (offloads, frame, leaves) = offloaded_segment(&mut bench, addresses, &data, mss);
+            let (sent, received) = bench.tap.as_ref().unwrap().send(offloads, &frame);
+            assert_eq!((sent.len(), received), (segments, 0));
+            let mut arrived = Vec::new();
+            for segment in sent {
+                let untagged = [&segment[..12], &segment[16..]].concat();
+                assert_eq!(segment, tagged(&untagged, 10));
+                let Ok(Frame::Ip(ip)) = parse(&untagged) else {
+                    panic!("{untagged:02x?}");
+                };
+                assert_eq!(ip.flow_key(), Some(leaves));
+                assert!(ip.is_intact(&untagged));
+                arrived.extend_from_slice(ip.split(&untagged).1);
+            }
+            assert_eq!(arrived, data);
+        }
+    }
+}
+
+#[test]
+fn oversized_segments_and_cookies_towards_a_peer_reach_user_space() {
+    let mut bench = Bench::at(Mode::Tc);
+    let data = [&[0; 2_000][..], &wire::svr::COOKIE].concat();
+    for (mss, to_peer, outcome) in [
+        (1_460, true, (2, 0)),
+        (1_461, false, (0, 1)),
+        (1_000, false, (3, 0)),
+        (1_000, true, (0, 1)),
+    ] {
+        bench.next_hops.set(
+            bench.neighbor,
+            Some(NextHop {
+                to_peer,
+                ..next_hop(bench.device, 1500)
+            }),
+        );
+        let (offloads, frame, _) = offloaded_segment(&mut bench, V4, &data, mss);
+        let (sent, received) = bench.tap.as_ref().unwrap().send(offloads, &frame);
+        assert_eq!((sent.len(), received), outcome, "{mss} {to_peer}");
+    }
+}
+
+/// A `clsact` filter outlives a killed process, whose fence may never expire.
+#[test]
+fn the_tc_program_forwards_nothing_without_the_socket() {
+    let mut bench = Bench::at(Mode::Tc);
+    let (offloads, frame, _) = offloaded_segment(&mut bench, V4, b"data", 0);
+    let tap = bench.tap.as_mut().unwrap();
+    assert_eq!(tap.send(offloads, &frame).0.len(), 1);
+    tap.socket = None;
+    // A child of another test holds the socket until its `exec`.
+    assert!((0..1_000_000).any(|_| tap.send(offloads, &frame).0.is_empty()));
+}
+
+#[test]
+fn user_space_takes_over_when_the_tc_program_is_removed() {
+    let mut bench = Bench::at(Mode::Tc);
+    let (offloads, frame, _) = offloaded_segment(&mut bench, V4, b"data", 0);
+    let (tap, place) = (bench.tap.unwrap(), bench.device);
+    bench.program.detach(place.ifindex()).unwrap();
+    let received: usize = (0..100).map(|_| tap.send(offloads, &frame).1).sum();
+    assert!(received >= 80, "{received}");
+    assert!(bench.program.interfaces.is_stalled(place));
+
+    bench
+        .program
+        .attach_hook(place.ifindex(), Mode::Tc)
+        .unwrap();
+    bench.program.interfaces.enable(place, [Mode::Tc]);
+    assert!(tap.run(&frame).is_some());
+}

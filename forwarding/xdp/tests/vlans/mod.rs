@@ -1,0 +1,150 @@
+//! Tests of VLAN matching and tag rewriting.
+
+use std::cell::{Cell, RefCell};
+
+use proptest::prelude::*;
+use types::VlanId;
+use xdp::{DevicePlace, Flow, Mode, NextHop};
+
+use crate::naive::spec_and_endpoints;
+use crate::rig::{Bench, at_both_levels, expected, leaving, mostly_plain, next_hop, runner};
+use crate::sample;
+
+at_both_levels!(
+    tags_are_pushed_popped_and_rewritten,
+    a_flow_matches_only_in_its_vlan
+);
+
+const CUSTOMER: u16 = 0x8100;
+const SERVICE: u16 = 0x88a8;
+
+pub(crate) fn add_vlan(bench: &mut Bench, vlan: u16) -> DevicePlace {
+    let interfaces = &mut bench.program.interfaces;
+    let place = interfaces
+        .add(bench.device.ifindex(), VlanId(vlan))
+        .unwrap();
+    interfaces.enable(place, [Mode::Driver, Mode::Tc]);
+    place
+}
+
+/// `frame` with `words` before its type field.
+fn insert(frame: &[u8], words: &[u16]) -> Vec<u8> {
+    let mut frame = frame.to_vec();
+    frame.splice(12..12, words.iter().flat_map(|it| it.to_be_bytes()));
+    frame
+}
+
+/// `frame` as a port sends it.
+pub(crate) fn tagged(frame: &[u8], tci: u16) -> Vec<u8> {
+    let mut out = Vec::new();
+    wire::vlan::push(&mut out, frame, VlanId(tci));
+    out
+}
+
+fn tags_are_pushed_popped_and_rewritten(mut bench: Bench) {
+    let places = prop::sample::select([0, 1, 10, 4094].map(|it| add_vlan(&mut bench, it)).to_vec());
+    let (bench, forwarded) = (RefCell::new(bench), Cell::new(0));
+    let cases = (
+        spec_and_endpoints(),
+        places.clone(),
+        places,
+        0..16_u16,
+        0..40_usize,
+    );
+    let result = runner(3_000).run(
+        &cases,
+        |((spec, src, dst), ingress, egress, priority, trailer)| {
+            let bench = &mut *bench.borrow_mut();
+            let spec = mostly_plain(spec, 1);
+            let (frame, key) = ([spec.frame(), vec![0xaa; trailer]].concat(), spec.key());
+            let leaves = leaving(&key, src, dst);
+            bench.device = ingress;
+            bench
+                .next_hops
+                .set(bench.neighbor, Some(next_hop(egress, 1500)));
+            bench.teach(&bench.flow(&frame, key, leaves));
+            let sent = bench.run(&tagged(&frame, priority << 12 | ingress.vlan().0));
+            bench.forget(&key);
+            forwarded.set(forwarded.get() + u32::from(sent.is_some()));
+            prop_assert_eq!(
+                sent,
+                expected(&frame, &leaves).map(|it| tagged(&it, egress.vlan().0))
+            );
+            Ok(())
+        },
+    );
+    result.unwrap();
+    assert!(forwarded.get() > 2_000, "{forwarded:?}");
+}
+
+fn a_flow_matches_only_in_its_vlan(mut bench: Bench) {
+    let spec = sample();
+    let (frame, key) = (spec.frame(), spec.key());
+    let [native, ten, twenty] = [0, 10, 20].map(|it| add_vlan(&mut bench, it));
+    bench
+        .next_hops
+        .set(bench.neighbor, Some(next_hop(twenty, 1500)));
+    for ingress in [native, ten] {
+        bench.device = ingress;
+        bench.teach(&bench.flow(&frame, key, key));
+        for (tags, interface) in [
+            (&[][..], Some(native)),
+            (&[CUSTOMER, 0], Some(native)),
+            (&[CUSTOMER, 10], Some(ten)),
+            (&[CUSTOMER, 0xe00a], Some(ten)),
+            (&[CUSTOMER, 20], None),
+            (&[CUSTOMER, 4095], None),
+            (&[SERVICE, 0], None),
+            (&[SERVICE, 10], None),
+            (&[SERVICE, 10, CUSTOMER, 10], None),
+            (&[CUSTOMER, 0, CUSTOMER, 10], None),
+            (&[CUSTOMER, 10, CUSTOMER, 0], None),
+            (&[CUSTOMER, 10, CUSTOMER, 10], None),
+        ] {
+            let sent = bench.run(&insert(&frame, tags));
+            assert_eq!(sent.is_some(), interface == Some(ingress), "{tags:x?}");
+        }
+        bench.forget(&key);
+    }
+    let counted = [native, ten, twenty].map(|it| bench.program.interfaces.traffic(it).unwrap());
+    assert_eq!(
+        counted.map(|it| (it.rx_packets, it.tx_packets)),
+        [(2, 0), (2, 0), (0, 4)]
+    );
+}
+
+#[test]
+fn native_xdp_passes_on_what_it_may_not_redirect() {
+    let mut bench = Bench::new();
+    let spec = sample();
+    let (frame, key) = (spec.frame(), spec.key());
+    let ingress = add_vlan(&mut bench, 0);
+    bench.teach(&Flow {
+        ingress,
+        ..bench.flow(&frame, key, key)
+    });
+    for (mode, xdp_cpus, is_redirected) in [
+        (Mode::Driver, u16::MAX, true),
+        (Mode::Driver, 0, false),
+        (Mode::Generic, 0, true),
+        (Mode::Tc, u16::MAX, false),
+    ] {
+        bench.program.interfaces.enable(ingress, [mode]);
+        bench.next_hops.set(
+            bench.neighbor,
+            Some(NextHop {
+                xdp_cpus,
+                ..next_hop(ingress, 1500)
+            }),
+        );
+        assert_eq!(
+            bench.run(&frame).is_some(),
+            is_redirected,
+            "{mode:?} {xdp_cpus}"
+        );
+    }
+    assert_eq!(
+        bench.flows.usage(ingress, &key).unwrap().unwrap().packets,
+        2
+    );
+}

@@ -1,0 +1,186 @@
+//! The fast path with default offloads and shapers, and the settings of devices.
+
+use anyhow::{Context, Result, ensure};
+use integration::sockets::{bulk, tcp_pair};
+use integration::{Files, Pair, wait};
+use lab::harness::{Case, case};
+use lab::host::Host;
+use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::{SERVER, SERVER_V6};
+use lab::topology::Side;
+use lab::cluster::Member;
+use serde_json::Value;
+
+use super::{run, with_fast_path};
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(large_frames_stay_in_the_kernel_across_a_failover),
+    case!(flows_from_xdp_pass_through_a_shaper),
+    case!(device_settings_are_enforced_and_restored),
+];
+
+fn sum(rows: &[Value], key: &str) -> u64 {
+    let number = |it: &Value| it.as_u64().or_else(|| it.as_str()?.parse().ok());
+    rows.iter().filter_map(|row| number(row.get(key)?)).sum()
+}
+
+fn interfaces(pair: &Pair, side: Side) -> Result<Vec<Value>> {
+    pair.list(side, "interfaces", "interfaces")
+}
+
+fn all_have(rows: &[Value], key: &str, text: &str) -> bool {
+    rows.iter().all(|row| {
+        row.get(key)
+            .and_then(Value::as_str)
+            .is_some_and(|it| it.contains(text))
+    })
+}
+
+/// A lab in a user namespace cannot load BPF programs.
+fn is_unprivileged(rows: &[Value]) -> bool {
+    all_have(rows, "fast_path_missing", "Operation not permitted")
+}
+
+fn ensure_mostly_fast(pair: &Pair, side: Side, level: &str) -> Result<()> {
+    let rows = interfaces(pair, side)?;
+    let processors = pair.list(side, "system utilization session-processors", "processors")?;
+    let (fast, slow) = (
+        sum(&rows, "fast_path_packets"),
+        sum(&processors, "forwarded"),
+    );
+    let is_fast = all_have(&rows, "fast_path", level) && fast * 100 > (fast + slow) * 95;
+    ensure!(
+        is_fast || is_unprivileged(&rows),
+        "{fast} in the kernel, {slow} in user space: {rows:?}"
+    );
+    Ok(())
+}
+
+fn large_frames_stay_in_the_kernel_across_a_failover(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let network = &pair.network;
+    let nodes = Side::BOTH.map(|side| &network.node(side).host);
+    for host in nodes
+        .into_iter()
+        .chain([&network.client, &network.server, network.switch.host()])
+    {
+        let links: Vec<Value> = serde_json::from_str(&run(host, "ip -json link show type veth")?)?;
+        for name in links.iter().filter_map(|it| it.get("ifname")?.as_str()) {
+            run(host, &format!("ethtool -K {name} tx on tso on gso on"))?;
+        }
+    }
+    let mut connections = [
+        tcp_pair(network, SERVER.into())?,
+        tcp_pair(network, SERVER_V6.into())?,
+    ];
+    let mut transfer = |pair: &Pair, side| {
+        for (client, server, _) in &mut connections {
+            (0..30).try_for_each(|_| bulk(client, server))?;
+        }
+        let rows = interfaces(pair, side)?;
+        ensure!(
+            sum(&rows, "tx_bytes") > 3_000 * sum(&rows, "tx_packets"),
+            "frames were segmented: {rows:?}"
+        );
+        ensure_mostly_fast(pair, side, "tc")
+    };
+    transfer(&pair, active)?;
+    pair.copied(2)?;
+    pair.fail(active)?;
+    transfer(&pair, active.other())
+}
+
+fn flows_from_xdp_pass_through_a_shaper(sandbox: &Sandbox) -> Result<()> {
+    const ROUNDS: u64 = 4;
+    let edit = |name: &str, text: &str| with_fast_path("xdp", name, text);
+    let mut pair = Pair::prepare(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    pair.network.take_redirected()?;
+    for side in Side::BOTH {
+        run(
+            &pair.network.node(side).host,
+            "tc qdisc add dev wan0 root tbf rate 1gbit burst 1mb limit 4mb",
+        )?;
+    }
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    let active = pair.ready()?;
+    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
+    (0..ROUNDS).try_for_each(|_| bulk(&mut client, &mut server))?;
+    let shown = run(
+        &pair.network.node(active).host,
+        "tc -json -stats qdisc show dev wan0 root",
+    )?;
+    let shaped = sum(&serde_json::from_str::<Vec<Value>>(&shown)?, "bytes");
+    ensure!(shaped > ROUNDS * 512 * 1024, "{shown}");
+    ensure_mostly_fast(&pair, active, "xdp")
+}
+
+fn settings(host: &Host) -> Result<String> {
+    let mut all = run(host, "ethtool -k dmz0")?;
+    for (family, name) in [
+        ("ipv4", "forwarding"),
+        ("ipv4", "arp_ignore"),
+        ("ipv4", "send_redirects"),
+        ("ipv6", "disable_ipv6"),
+    ] {
+        all += &sysctl(host, &format!("{family}/conf/dmz0/{name}"))?;
+    }
+    Ok(all)
+}
+
+fn sysctl(host: &Host, path: &str) -> Result<String> {
+    host.run(|| std::fs::read_to_string(format!("/proc/sys/net/{path}")))?
+        .context("sysctl")
+}
+
+fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
+    const DEVICE: &str = "router pair node b device-interface dmz";
+    let edit = |name: &str, text: &str| with_fast_path("xdp", name, text);
+    let (mut pair, _) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    let host = &pair.network.node(Side::B).host;
+    host.set("ipv4.ip_forward", "0")?;
+    host.set("ipv4.ip_forward", "1")?;
+    for device in ["lan0", "wan0"] {
+        wait::until_true("kernel forwarding to be disabled", || {
+            Ok(sysctl(host, &format!("ipv4/conf/{device}/forwarding"))? == "0\n")
+        })?;
+    }
+
+    run(host, "ip link add dmz0 up type veth peer name dmz1")?;
+    run(host, "ip link set dmz1 up")?;
+    let original = settings(host)?;
+    pair.configure(
+        Side::A,
+        &[
+            &format!("{DEVICE} interface-name dmz0"),
+            &format!("{DEVICE} network-interface dmz global-id 9"),
+            &format!("{DEVICE} network-interface dmz address 198.51.100.1 prefix-length 24"),
+        ],
+    )?;
+    pair.both_run_the_same()?;
+    ensure!(settings(host)? != original);
+
+    pair.terminate(Member::Node(Side::B))?;
+    pair.start(Member::Node(Side::B))?;
+    pair.ready()?;
+    let host = &pair.network.node(Side::B).host;
+    ensure!(settings(host)? != original);
+    pair.tell(Side::A, &["shell", &format!("delete config authority {DEVICE}"), "commit"])?.did("is committed")?;
+    wait::until_true("the original settings", || Ok(settings(host)? == original))
+}
