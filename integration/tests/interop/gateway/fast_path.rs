@@ -3,12 +3,12 @@
 use anyhow::{Context, Result, ensure};
 use integration::sockets::{bulk, tcp_pair};
 use integration::{Files, Pair, wait};
+use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::{SERVER, SERVER_V6};
 use lab::topology::Side;
-use lab::cluster::Member;
+use lab::topology::pair_witness::{SERVER, SERVER_V6};
 use serde_json::Value;
 
 use super::{run, with_fast_path};
@@ -181,6 +181,14 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
     pair.ready()?;
     let host = &pair.network.node(Side::B).host;
     ensure!(settings(host)? != original);
-    pair.tell(Side::A, &["shell", &format!("delete config authority {DEVICE}"), "commit"])?.did("is committed")?;
+    pair.tell(
+        Side::A,
+        &[
+            "shell",
+            &format!("delete config authority {DEVICE}"),
+            "commit",
+        ],
+    )?
+    .did("is committed")?;
     wait::until_true("the original settings", || Ok(settings(host)? == original))
 }
