@@ -32,6 +32,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("metrics", &["types"]),
     ("access", &["types", "config"]),
     ("alarms", &["types", "config"]),
+    ("import", &["config"]),
     ("recovery", &["types"]),
     // what shells share
     ("runtime", &["types"]),
@@ -57,7 +58,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("telemetry", &["types"]),
     ("client", &[]),
     ("archive", &["types", "metrics", "alarms"]),
-    ("cli", &["types", "proto", "config", "access"]),
+    ("cli", &["types", "proto", "config", "access", "import"]),
     // proof
     ("history", &[]),
     (

@@ -1,0 +1,51 @@
+//! Imports one machine's `keepalived.conf` as node `a` of a pair.
+//!
+//! Each pass removes the statements that it converts, and [`leftovers`] reports all others.
+
+mod leftovers;
+mod links;
+mod parse;
+mod routes;
+mod vrrp;
+
+use crate::report::{Import, ImportError, NoteKind, Report};
+use crate::statement::Statement;
+
+const POLICY_TEMPLATE: &str = "
+# Tandem forwards nothing without a service. Add one for each rule of the old firewall, for example:
+# config authority service internet address 0.0.0.0/0
+# config authority service internet access-policy TENANT permission allow
+# config authority router pair service-route internet service-name internet
+# config authority router pair service-route internet use-learned-routes true
+# config authority router pair node a device-interface DEVICE network-interface UPLINK source-nat true
+";
+
+/// Converts a keepalived configuration.
+pub fn keepalived(text: &str) -> Result<Import, ImportError> {
+    let mut source = parse::parse(text)?;
+    let mut report = Report::default();
+    let links = links::collect(&mut source, &mut report);
+    if links.is_empty() {
+        return Err(ImportError::Missing(
+            "vrrp_instance with an interface and a virtual address ('include' is not followed)",
+        ));
+    }
+    let mut authority = Statement {
+        is_block: true,
+        ..Statement::new("authority", &[])
+    };
+    authority.set("name", "imported");
+    for link in links.values() {
+        authority.add("tenant", &[&link.name]);
+    }
+    let router = authority.add("router", &["pair"]);
+    links::write(&links, router.add("node", &["a"]));
+    router.add("node", &["b"]).set("mirror", "a");
+    vrrp::convert(&mut source, &links, router, &mut report);
+    routes::convert(&mut source, &links, router);
+    leftovers::report(&source, &mut report);
+    report.note(NoteKind::Security, &Statement::new("firewall", &[]), "keepalived.conf shows no firewall rules, NAT or kernel routes, and nftables does not see Tandem's traffic; nothing is forwarded until you add services");
+    let mut import = report.finish(&authority);
+    import.configuration.push_str(POLICY_TEMPLATE);
+    Ok(import)
+}

@@ -1,0 +1,86 @@
+//! Reports the statements that no pass converted, with the closest Tandem feature.
+
+use crate::report::NoteKind::{Dropped, Security};
+use crate::report::Report;
+use crate::statement::Statement;
+
+/// Blocks whose entries are reported one by one.
+const CONTAINERS: &[&str] = &[
+    "global_defs",
+    "vrrp_instance",
+    "vrrp_sync_group",
+    "virtual_routes",
+    "static_routes",
+    "static_ipaddress",
+    "track_interface",
+    "unicast_peer",
+];
+
+pub(super) fn report(block: &Statement, notes: &mut Report) {
+    for statement in &block.body {
+        if statement.is_block && CONTAINERS.contains(&statement.name.as_str()) {
+            report(statement, notes);
+        } else if let Some(message) = lost_protection(&statement.name) {
+            notes.note(Security, statement, message);
+        } else {
+            notes.note(Dropped, statement, advice(&block.name, &statement.name));
+        }
+    }
+}
+
+fn lost_protection(name: &str) -> Option<&'static str> {
+    Some(match name {
+        _ if name.starts_with("auth") => {
+            "not carried over: VRRPv3 has no authentication, so filter IP protocol 112 on the switch ports of hosts"
+        }
+        _ if name.starts_with("include") => {
+            "not followed, so its settings are missing; paste the files in and import again"
+        }
+        _ if name.starts_with(['@', '$', '~']) => {
+            "conditions and parameters are not evaluated, so settings may be missing; expand them and import again"
+        }
+        "virtual_rules" | "static_rules" | "vrf" | "net_namespace" | "blackhole" | "prohibit"
+        | "unreachable" => {
+            "not carried over: Tandem has one routing table, so separate networks with tenants and services"
+        }
+        "check_unicast_src" | "vrrp_check_unicast_src" | "strict_mode" => {
+            "this check is not carried over"
+        }
+        _ => return None,
+    })
+}
+
+fn advice(parent: &str, name: &str) -> &'static str {
+    match (parent, name) {
+        (_, "vrrp_strict") => "only its effect on accept-mode is carried over",
+        ("virtual_routes" | "static_routes", _) => {
+            "the route has an unsupported option, or its interface has no virtual address"
+        }
+        ("static_ipaddress", _) => {
+            "add it as a utility-ip-address, or on a device-interface without vrrp"
+        }
+        ("unicast_peer", _) => "add it as 'vrrp unicast-peer' if it is still needed",
+        ("track_interface", _) => {
+            "shared interfaces are always tracked; for others use 'redundancy-group track-interface'"
+        }
+        _ if name == "vrrp_script" || name.contains("track_") => {
+            "use 'redundancy-group track' or 'track-process'"
+        }
+        _ if name.starts_with("notify") => {
+            "set role-change hooks in node.toml; conntrackd's script is not needed"
+        }
+        _ if name.starts_with("virtual_server") => {
+            "Tandem does not balance load; forward a port to one server with 'nat-target'"
+        }
+        _ if name.contains("smtp") || name.starts_with("notification") => {
+            "Tandem sends no mail; monitor its alarms"
+        }
+        _ if name.contains("garp") => "see 'vrrp max-garp-interval'",
+        (_, "priority" | "advert_int" | "preempt" | "nopreempt" | "preempt_delay") => {
+            "the settings of the first instance apply to all"
+        }
+        (_, "state") => "a node always starts as backup",
+        (_, "version" | "vrrp_version") => "Tandem always uses VRRPv3",
+        _ => "not supported",
+    }
+}

@@ -1,0 +1,66 @@
+//! Converts `virtual_routes` and `static_routes`.
+
+use std::net::IpAddr;
+
+use super::links::{Links, prefix};
+use crate::statement::Statement;
+
+pub(super) fn convert(source: &mut Statement, links: &Links, router: &mut Statement) {
+    for path in ["static_routes", "vrrp_instance virtual_routes"] {
+        for list in source.all_mut(path) {
+            list.body.retain(|entry| {
+                let Some(route) = route(entry, links) else {
+                    return true;
+                };
+                router
+                    .enter("routing", &["default-instance"])
+                    .body
+                    .push(route);
+                false
+            });
+        }
+    }
+}
+
+/// `None` if the route has an option that Tandem lacks, such as `table`, or leaves by another interface.
+fn route(entry: &Statement, links: &Links) -> Option<Statement> {
+    let (mut destination, mut gateway, mut link, mut metric, mut is_blackhole) =
+        (None, None, None, 0_u32, false);
+    let mut words = entry.words();
+    while let Some(word) = words.next() {
+        match word {
+            "to" | "no_track" => {}
+            // These do not affect forwarded packets.
+            "src" | "scope" => {
+                words.next()?;
+            }
+            "via" | "gw" => gateway = Some(words.next()?.parse::<IpAddr>().ok()?),
+            "dev" => link = Some(links.get(words.next()?)?),
+            "metric" => metric = words.next()?.parse().ok()?,
+            "blackhole" | "prohibit" | "unreachable" => is_blackhole = true,
+            _ if destination.is_none() => destination = Some(word),
+            _ => return None,
+        }
+    }
+    let destination = prefix(match destination? {
+        "default" if gateway.is_none_or(|it| it.is_ipv4()) => "0.0.0.0/0",
+        "default" | "default6" => "::/0",
+        other => other,
+    })?;
+    let distance = metric.saturating_add(1).min(254);
+    let mut route = Statement {
+        is_block: true,
+        ..Statement::new(
+            "static-route",
+            &[&destination.trunc().to_string(), &distance.to_string()],
+        )
+    };
+    match gateway {
+        _ if is_blackhole => route.set("blackhole", "true"),
+        Some(gateway) => route.set("next-hop", &gateway.to_string()),
+        None => {
+            route.add("next-hop-interface", &["a", &link?.name]);
+        }
+    }
+    Some(route)
+}

@@ -1,0 +1,225 @@
+//! Converts VRRP instances to one redundancy-group, with the priority and timers of the first instance.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::links::{Link, Links, prefix};
+use crate::report::{NoteKind, Report};
+use crate::statement::{Statement, placeholder};
+
+const UTILITY_ADDRESSES: &str =
+    "node device-interface network-interface address utility-ip-address";
+
+pub(super) fn convert(
+    source: &mut Statement,
+    links: &Links,
+    router: &mut Statement,
+    report: &mut Report,
+) {
+    merge_groups(source, report);
+    let common = common_settings(source, router, report);
+    let is_strict = !source.all("global_defs vrrp_strict").is_empty();
+    for link in links.values() {
+        vrrp_of(router, "a", link).body.clone_from(&common.body);
+    }
+    let mut advertising = BTreeSet::new();
+    for (position, instance) in source.all_mut("vrrp_instance").into_iter().enumerate() {
+        let own = instance.value("interface").and_then(|it| links.get(it));
+        let vrid = instance
+            .take_value("virtual_router_id")
+            .unwrap_or_else(|| placeholder("the virtual_router_id"));
+        let [accepts, refuses, has_vmac] =
+            ["accept", "no_accept", "use_vmac"].map(|it| !instance.take(it).is_empty());
+        for link in links
+            .values()
+            .filter(|it| it.instance == position)
+            .chain(own)
+        {
+            let vrrp = vrrp_of(router, "a", link);
+            vrrp.set_default("vrid", &vrid);
+            if !has_vmac {
+                vrrp.set("use-physical-address", "true");
+            }
+            if refuses || (is_strict && !accepts) {
+                vrrp.set("accept-mode", "false");
+            }
+        }
+        match own {
+Some(link) if advertising.insert(&link.device) => {
+vrrp_of(router, "a", link).set("vrid", &vrid);
+advertise(instance, link, router);
+}
+Some(link) => report.note(NoteKind::Changed, instance, &format!("{} has one virtual router, so these addresses use the virtual_router_id of an earlier instance", link.device)),
+None => report.note(NoteKind::Changed, instance, "its interface has no virtual address and is left out; use that link for 'tandem cluster init --ha-link'"),
+}
+        instance.take_value("interface");
+        for tracked in instance.all_mut("track_interface") {
+            tracked
+                .body
+                .retain(|it| !(it.args.is_empty() && links.contains_key(&it.name)));
+        }
+    }
+    ensure_advertisements(links, router);
+    take_static_addresses(source, router);
+}
+
+/// If keepalived advertised only on a dedicated link, Tandem advertises in the largest subnet.
+fn ensure_advertisements(links: &Links, router: &mut Statement) {
+    let shortest_prefix = |link: &Link| {
+        link.addresses
+            .iter()
+            .filter_map(|it| link.prefix_length(*it))
+            .min()
+    };
+    if router.all(UTILITY_ADDRESSES).is_empty()
+        && let Some(largest) = links.values().min_by_key(|it| shortest_prefix(it))
+    {
+        advertise(&mut Statement::default(), largest, router);
+    }
+}
+
+/// Removes the static addresses that became utility addresses.
+fn take_static_addresses(source: &mut Statement, router: &Statement) {
+    let used = router.all(UTILITY_ADDRESSES);
+    for list in source.all_mut("static_ipaddress") {
+        list.body.retain(|entry| {
+            prefix(&entry.name)
+                .is_none_or(|own| used.iter().all(|it| it.arg().parse() != Ok(own.addr())))
+        });
+    }
+}
+
+fn vrrp_of<'a>(router: &'a mut Statement, node: &str, link: &Link) -> &'a mut Statement {
+    link.device_of(router.enter("node", &[node]))
+        .enter("vrrp", &[])
+}
+
+/// Reports the instances that did not fail over together with the first.
+fn merge_groups(source: &mut Statement, report: &mut Report) {
+    let first = source.value("vrrp_instance").unwrap_or_default().to_owned();
+    let mut together = BTreeSet::new();
+    for list in source
+        .all_mut("vrrp_sync_group")
+        .into_iter()
+        .flat_map(|it| it.take("group"))
+    {
+        let members = || list.body.iter().flat_map(Statement::words);
+        if members().any(|it| it == first) {
+            together.extend(members().map(str::to_owned));
+        }
+    }
+    for instance in source
+        .all("vrrp_instance")
+        .into_iter()
+        .skip(1)
+        .filter(|it| !together.contains(it.arg()))
+    {
+        report.note(
+            NoteKind::Changed,
+            instance,
+            &format!("it now fails over together with {first}"),
+        );
+    }
+}
+
+/// Removes a setting from the first instance, and from each other instance that has the same value.
+fn take_common(source: &mut Statement, name: &str) -> Option<Statement> {
+    let first = source.child("vrrp_instance")?.child(name)?.clone();
+    for instance in source.all_mut("vrrp_instance") {
+        instance.take_if(name, |it| it.args == first.args);
+    }
+    Some(first)
+}
+
+/// The `vrrp` leaves of every device. Preemption becomes the group's `revert`.
+fn common_settings(
+    source: &mut Statement,
+    router: &mut Statement,
+    report: &mut Report,
+) -> Statement {
+    let mut vrrp = Statement::default();
+    vrrp.set("enabled", "true");
+    if let Some(priority) = take_common(source, "priority") {
+        // A node of a pair cannot be the address owner.
+        let value = if priority.arg() == "255" {
+            "254"
+        } else {
+            priority.arg()
+        };
+        vrrp.set("priority", value);
+        report.note(
+            NoteKind::Changed,
+            &priority,
+            &format!(
+                "node a has priority {value} and node b 100; compare with the other machine's file"
+            ),
+        );
+    }
+    if let Some(interval) = take_common(source, "advert_int") {
+        let ms = interval.arg().parse::<f64>().map_or_else(
+            |_| interval.arg().to_owned(),
+            |seconds| format!("{:.0}", seconds * 1e3),
+        );
+        vrrp.set("advertisement-interval", &ms);
+    }
+    if take_common(source, "nopreempt").is_none() {
+        take_common(source, "preempt");
+        let revert = router
+            .enter("redundancy-group", &["pair"])
+            .enter("revert", &[]);
+        revert.set("policy", "when-ready");
+        revert.set(
+            "hold-time",
+            take_common(source, "preempt_delay")
+                .as_ref()
+                .map_or("0", Statement::arg),
+        );
+    }
+    vrrp
+}
+
+/// Gives both nodes a source address on `link`, and their unicast peers.
+fn advertise(instance: &mut Statement, link: &Link, router: &mut Statement) {
+    let source = instance
+        .value("unicast_src_ip")
+        .or(instance.value("mcast_src_ip"));
+    let own: Option<IpAddr> = source
+        .and_then(|it| it.parse().ok())
+        .or(link.own.map(|it| it.addr()));
+    let is_v4 = own.is_none_or(|it| it.is_ipv4());
+    let has_room = |length: u8| !is_v4 || length < 30;
+    let Some(address) = link
+        .addresses
+        .iter()
+        .find(|it| it.addr().is_ipv4() == is_v4 && link.prefix_length(**it).is_none_or(has_room))
+    else {
+        return;
+    };
+    for name in ["unicast_src_ip", "mcast_src_ip"] {
+        instance.take_if(name, |it| own.is_some() && it.arg().parse().ok() == own);
+    }
+    // Further peers, and a peer with options, stay in the source and are reported.
+    let is_unicast = instance.child("unicast_peer").is_some();
+    let peer = instance
+        .all_mut("unicast_peer")
+        .into_iter()
+        .find_map(|list| {
+            list.body
+                .extract_if(.., |it| {
+                    it.args.is_empty() && it.name.parse::<IpAddr>().is_ok_and(|ip| Some(ip) != own)
+                })
+                .next()
+        });
+    let unknown =
+        |node: &str| placeholder(&format!("the own address of node {node} on {}", link.name));
+    let a = own.map_or_else(|| unknown("a"), |it| it.to_string());
+    let b = peer.map_or_else(|| unknown("b"), |it| it.name);
+    for (node, own, other) in [("a", &a, &b), ("b", &b, &a)] {
+        link.interface_of(router.enter("node", &[node]))
+            .enter("address", &[&address.addr().to_string()])
+            .set("utility-ip-address", own);
+        if is_unicast {
+            vrrp_of(router, node, link).add("unicast-peer", &[other]);
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! Converts SSR and keepalived configurations to Tandem's.
+//!
+//! ```text
+//! text ─► parse ─► statement tree ─► convert ─► render ─► config::examine
+//!                                       └─────► notes ◄─────────┘
+//! ```
+//!
+//! A value that the source lacks becomes a placeholder that fails validation, so an incomplete import cannot
+//! be committed.
+
+mod keepalived;
+mod report;
+mod ssr;
+mod statement;
+
+pub use keepalived::keepalived;
+pub use report::{Import, ImportError, Note, NoteKind};
+pub use ssr::ssr;

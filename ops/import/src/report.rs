@@ -1,0 +1,188 @@
+//! The result of an import: a configuration, and notes on how it differs from the source.
+
+use std::fmt;
+
+use crate::statement::{PLACEHOLDER, Statement};
+
+/// A note omits what follows a word that contains one of these.
+const SECRET_MARKERS: [&str; 8] = [
+    "key",
+    "secret",
+    "pass",
+    "community",
+    "token",
+    "psk",
+    "-iv",
+    "notify",
+];
+
+/// Why a file cannot be imported at all.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum ImportError {
+    /// The structure is broken. A guess could attach a rule to the wrong block.
+    #[error("line {0}: {1}")]
+    Syntax(u32, String),
+    /// The file has nothing to convert.
+    #[error("it contains no {0}")]
+    Missing(&'static str),
+}
+
+/// A converted configuration.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Import {
+    /// The text, in Tandem's grammar.
+    pub configuration: String,
+    /// Ordered by kind, then by line.
+    pub notes: Vec<Note>,
+}
+
+impl Import {
+    /// Whether the configuration can be committed as it is.
+    pub fn is_valid(&self) -> bool {
+        self.notes.iter().all(|it| it.kind != NoteKind::Supply)
+    }
+}
+
+/// What a note means for the user, from least to most urgent.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum NoteKind {
+    /// A statement was not carried over.
+    Dropped,
+    /// The output behaves differently from the source.
+    Changed,
+    /// Validation of the output gave a warning.
+    Warning,
+    /// A protection was not carried over.
+    Security,
+    /// The output is invalid until the user supplies or corrects a value.
+    Supply,
+}
+
+impl NoteKind {
+    /// The name in text and JSON output.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Dropped => "dropped",
+            Self::Changed => "changed",
+            Self::Warning => "warning",
+            Self::Security => "security",
+            Self::Supply => "supply",
+        }
+    }
+}
+
+/// One difference from the source, or one problem of the output.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Note {
+    /// Its category.
+    pub kind: NoteKind,
+    /// The line in the source.
+    pub source_line: Option<u32>,
+    /// The line in the output.
+    pub output_line: Option<u32>,
+    /// The statement or the configuration path.
+    pub subject: String,
+    /// What happened, and what to do.
+    pub message: String,
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: ", self.kind.name())?;
+        if let Some(line) = self.source_line {
+            write!(f, "line {line}: ")?;
+        }
+        if let Some(line) = self.output_line {
+            write!(f, "output line {line}: ")?;
+        }
+        f.write_str(&format!("{}: {}", self.subject, self.message).replace(char::is_control, "?"))
+    }
+}
+
+/// Collects notes during a conversion.
+#[derive(Default)]
+pub(crate) struct Report {
+    notes: Vec<Note>,
+}
+
+impl Report {
+    pub(crate) fn note(&mut self, kind: NoteKind, statement: &Statement, message: &str) {
+        self.notes.push(Note {
+            kind,
+            source_line: statement.line,
+            output_line: None,
+            subject: subject(statement),
+            message: message.to_owned(),
+        });
+    }
+
+    /// Reports statements that are left out, each with its whole body.
+    pub(crate) fn dropped(&mut self, statements: &[Statement], message: &str) {
+        for statement in statements {
+            self.note(NoteKind::Dropped, statement, message);
+        }
+    }
+
+    /// Renders and validates `authority`.
+    pub(crate) fn finish(mut self, authority: &Statement) -> Import {
+        let mut configuration = "config ".to_owned();
+        authority.render(&mut configuration, 0);
+        let (_, problems) = config::examine(&configuration);
+        let lines: Vec<_> = configuration.lines().collect();
+        for problem in problems.listed() {
+            let output_line = problem.at.map(|at| at.line);
+            let text =
+                output_line.and_then(|it| lines.get(usize::try_from(it).ok()?.checked_sub(1)?));
+            let message = match (
+                text.and_then(|it| it.split_once(PLACEHOLDER)),
+                &problem.value,
+            ) {
+                (Some((_, what)), _) => what.trim_end_matches('"').to_owned(),
+                (None, Some(value)) => {
+                    format!("'{value}': {}; {}", problem.reason, problem.next_step)
+                }
+                (None, None) => format!("{}; {}", problem.reason, problem.next_step),
+            };
+            let kind = if problem.is_error() {
+                NoteKind::Supply
+            } else {
+                NoteKind::Warning
+            };
+            self.notes.push(Note {
+                kind,
+                source_line: None,
+                output_line,
+                subject: problem.path.clone(),
+                message,
+            });
+        }
+        if problems.unlisted() > 0 {
+            let message = format!(
+                "{} more problems are not listed; fix the others, then run 'tandem validate'",
+                problems.unlisted()
+            );
+            self.note(NoteKind::Warning, authority, &message);
+        }
+        self.notes
+            .sort_by_key(|it| (it.kind, it.source_line, it.output_line));
+        self.notes.dedup();
+        Import {
+            configuration,
+            notes: self.notes,
+        }
+    }
+}
+
+/// The first line of a statement, without secrets.
+fn subject(statement: &Statement) -> String {
+    let mut words = Vec::new();
+    for word in statement.words() {
+        let lower = word.to_lowercase();
+        if SECRET_MARKERS.iter().any(|it| lower.contains(it)) {
+            words.extend(word.split(['=', ' ']).next());
+            break;
+        }
+        words.push(word);
+    }
+    words.join(" ")
+}

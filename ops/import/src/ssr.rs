@@ -1,0 +1,52 @@
+//! Imports the output of SSR's `show config running`, in block or flat form.
+//!
+//! The passes first rewrite what Tandem expresses differently. [`filter`] then keeps whatever Tandem's schema
+//! has, so a setting with SSR's name and meaning needs no code here.
+
+mod filter;
+mod interfaces;
+mod parse;
+mod redundancy;
+mod routing;
+mod security;
+mod services;
+
+use config::schema::authority::AUTHORITY;
+
+use crate::report::{Import, ImportError, NoteKind, Report};
+
+/// Converts an SSR configuration.
+pub fn ssr(text: &str) -> Result<Import, ImportError> {
+    let mut config = parse::parse(text)?;
+    let mut authority = config
+        .take("authority")
+        .pop()
+        .ok_or(ImportError::Missing("'config authority' statement"))?;
+    let mut report = Report::default();
+    for statement in &config.body {
+        filter::report_unknown(statement, false, &mut report);
+    }
+    if authority.child("name").is_none() {
+        authority.set("name", "imported");
+        report.note(
+            NoteKind::Changed,
+            &authority,
+            "it has no name, and is now called 'imported'",
+        );
+    }
+    let conductors = authority.take_if("router", |it| {
+        it.all("node role")
+            .iter()
+            .any(|role| role.arg() == "conductor")
+    });
+    report.dropped(&conductors, "Tandem needs no conductor");
+    for router in authority.all_mut("router") {
+        interfaces::convert(router, &mut report);
+        redundancy::convert(router, &mut report);
+        routing::convert(router, &mut report);
+    }
+    services::convert(&mut authority, &mut report);
+    security::convert(&mut authority, &mut report);
+    filter::retain_known(&mut authority, &AUTHORITY, false, &mut report);
+    Ok(report.finish(&authority))
+}

@@ -1,0 +1,182 @@
+//! Removes and reports the statements that Tandem's schema lacks.
+//!
+//! A known keyword with an unsupported value stays, so that validation fails and no default takes its place.
+
+use std::collections::HashSet;
+
+use config::schema::{Branch, Item, Kind};
+
+use crate::report::{NoteKind, Report};
+use crate::statement::{Statement, placeholder};
+
+/// In these blocks any unknown statement may restrict access.
+const ACCESS_BLOCKS: &[&str] = &[
+    "service",
+    "tenant",
+    "security",
+    "access-policy",
+    "access-management",
+    "password-policy",
+];
+
+/// Keywords that restrict nothing, even in those blocks.
+const HARMLESS: &[&str] = &[
+    "description",
+    "generated",
+    "service-group",
+    "share-service-routes",
+    "session-record",
+    "syslog",
+    "fqdn-resolution-type",
+    "access-policy-generated",
+    "adaptive-encryption",
+    "capture-filter",
+    "authority-name",
+    "service-route-policy",
+    "syslog-policy",
+];
+
+/// Elsewhere, a keyword with one of these parts protects something.
+const PROTECTIVE: &[&str] = &[
+    "secur",
+    "encrypt",
+    "hmac",
+    "auth",
+    "password",
+    "secret",
+    "digest",
+    "certificate",
+    "radius",
+    "ldap",
+    "ssh",
+    "audit",
+    "macsec",
+    "ipsec",
+    "wireguard",
+    "filter",
+    "firewall",
+    "access",
+    "deny",
+    "policy",
+    "idp",
+    "anti-virus",
+    "enforcement",
+    "limit",
+    "tenant",
+    "vrf",
+    "icmp",
+    "peer-connectivity",
+];
+
+/// Values that turn a protection off.
+const OFF: &[&str] = &["false", "disabled", "none", "allow", "bidirectional"];
+
+/// Filters the body of `block`. Returns the line of a lost protection for which no inner block holds a decision.
+pub(super) fn retain_known(
+    block: &mut Statement,
+    schema: &Branch,
+    is_access: bool,
+    report: &mut Report,
+) -> Option<u32> {
+    let is_access = is_access || ACCESS_BLOCKS.contains(&schema.name);
+    normalize_keys(block, schema);
+    let (mut lost, mut seen) = (None, HashSet::new());
+    for mut child in std::mem::take(&mut block.body) {
+        match schema.item(&child.name) {
+            Some(Item::Branch(inner)) => {
+                lost = lost.or(retain_known(&mut child, inner, is_access, report));
+            }
+            Some(Item::Leaf(leaf)) if leaf.is_list() || seen.insert(leaf.name) => {
+                let value = match child.args.join(" ") {
+                    value if value.is_empty() && matches!(leaf.kind, Kind::Flag) => {
+                        "true".to_owned()
+                    }
+                    value if leaf.kind.is_secret() && value == "(removed)" => {
+                        placeholder("the secret, which SSR does not show")
+                    }
+                    value => value,
+                };
+                child.args = vec![value];
+            }
+            Some(Item::Leaf(_)) | None => {
+                if report_unknown(&child, is_access, report) {
+                    lost = lost.or(child.line);
+                }
+                continue;
+            }
+        }
+        block.body.push(child);
+    }
+    lost.filter(|line| !require_decision(block, *line))
+}
+
+/// Removes the leaves that repeat a key, and takes missing keys from them.
+fn normalize_keys(block: &mut Statement, schema: &Branch) {
+    block.is_block = true;
+    for (index, key) in schema.keys.iter().enumerate() {
+        if let Some(value) = block.args.get(index).cloned() {
+            block.take_if(key.name, |it| it.arg() == value);
+        } else {
+            let value = block.take_value(key.name);
+            block
+                .args
+                .push(value.unwrap_or_else(|| placeholder(key.name)));
+        }
+    }
+}
+
+/// Reports a statement that is left out, and returns whether it may have protected something.
+pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mut Report) -> bool {
+    let disables =
+        matches!(statement.name.as_str(), "enabled" | "activate") && statement.arg() == "false";
+    let is_lost = disables || protects(statement, is_access);
+    if is_lost {
+        report.note(
+            NoteKind::Security,
+            statement,
+            "not carried over, and it may restrict access or protect traffic",
+        );
+    } else {
+        report.note(NoteKind::Dropped, statement, "not supported at this place");
+    }
+    is_lost
+}
+
+fn protects(statement: &Statement, is_access: bool) -> bool {
+    if HARMLESS.contains(&statement.name.as_str()) {
+        return false;
+    }
+    // In flat form, all words but the last may be keywords.
+    let mut keywords = statement.words().take(statement.args.len().max(1));
+    let is_off = !statement.is_block && statement.args.len() == 1 && OFF.contains(&statement.arg());
+    is_access
+        || (!is_off && keywords.any(|word| PROTECTIVE.iter().any(|it| word.contains(it))))
+        || statement.body.iter().any(|it| protects(it, false))
+}
+
+/// Makes `block` invalid until the user decides to use it without source line `line`. Disabling it would not
+/// be safe: the traffic of a disabled service may match a wider one. Returns false if the block has no switch.
+pub(super) fn require_decision(block: &mut Statement, line: u32) -> bool {
+    let (leaf, on, off) = match block.name.as_str() {
+        "service" | "device-interface" => ("enabled", "true", "false"),
+        "neighbor" => ("shutdown", "false", "true"),
+        "interface" => ("passive", "false", "true"),
+        "role" => {
+            let what = format!("delete this line to use the role without source line {line}");
+            block
+                .body
+                .push(Statement::new("capability", &[&placeholder(&what)]));
+            return true;
+        }
+        _ => return false,
+    };
+    if block.value(leaf) != Some(off) {
+        block.set(
+            leaf,
+            &placeholder(&format!(
+                "{on} to use it without the protection of source line {line}"
+            )),
+        );
+    }
+    true
+}

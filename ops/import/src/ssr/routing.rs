@@ -1,0 +1,116 @@
+//! Converts the routes, peers and routing protocols of an SSR router.
+
+use std::collections::BTreeMap;
+
+use crate::report::Report;
+use crate::statement::Statement;
+
+pub(super) fn convert(router: &mut Statement, report: &mut Report) {
+    convert_peers(router);
+    write_probe_defaults(router);
+    for routing in router.all_mut("routing") {
+        for route in routing.all_mut("static-route") {
+            if route.child("next-hop").is_some() {
+                report.dropped(
+                    &route.take("next-hop-interface"),
+                    "the next-hop determines the interface",
+                );
+            }
+        }
+        for bgp in routing.all_mut("routing-protocol") {
+            convert_bgp(bgp);
+        }
+        for ospf in routing.all_mut("ospf") {
+            ospf.take("instance");
+            ospf.args = vec![
+                ospf.take_value("version")
+                    .unwrap_or_else(|| "ospfv2".to_owned()),
+            ];
+        }
+        let mut id = routing.value("router-id").map(str::to_owned);
+        for protocol in routing
+            .body
+            .iter_mut()
+            .filter(|it| it.name == "ospf" || it.name == "routing-protocol")
+        {
+            id = id.or_else(|| protocol.take_value("router-id"));
+            protocol.take_if("router-id", |it| Some(it.arg()) == id.as_deref());
+            report.dropped(
+                &protocol.take_if("redistribute", |it| it.arg() == "service"),
+                "announce the prefixes with 'network' or static routes",
+            );
+            // Without its policy, a redistribution would announce more than before.
+            report.dropped(
+                &protocol.take_if("redistribute", |it| it.child("policy").is_some()),
+                "its policy is not carried over, so these routes are not announced",
+            );
+        }
+        if let Some(id) = id {
+            routing.set_default("router-id", &id);
+        }
+    }
+}
+
+/// Tandem refers to a peer by its router's name.
+fn convert_peers(router: &mut Statement) {
+    let mut names = BTreeMap::new();
+    for peer in router.all_mut("peer") {
+        names.extend(
+            peer.take_value("router-name")
+                .map(|name| (peer.arg().to_owned(), name)),
+        );
+    }
+    for peer in router.all_mut("service-route next-peer") {
+        "peer".clone_into(&mut peer.name);
+    }
+    for path in [
+        "service-route peer",
+        "node device-interface network-interface adjacency",
+        "node device-interface network-interface adjacency peer",
+    ] {
+        for peer in router
+            .all_mut(path)
+            .into_iter()
+            .filter_map(|it| it.args.last_mut())
+        {
+            if let Some(name) = names.get(peer) {
+                peer.clone_from(name);
+            }
+        }
+    }
+}
+
+/// Writes out the defaults that differ from Tandem's.
+fn write_probe_defaults(router: &mut Statement) {
+    for profile in router.all_mut("icmp-probe-profile") {
+        profile.set_default("probe-interval", "10");
+        profile.set_default("number-of-attempts", "4");
+        profile.set_default("probe-failure-trigger", "any");
+    }
+    for detection in router.all_mut("service-route reachability-detection") {
+        detection.set_default("enabled", "false");
+        detection.set_default("enforcement", "false");
+    }
+}
+
+fn convert_bgp(bgp: &mut Statement) {
+    flatten_families(bgp);
+    for neighbor in bgp.all_mut("neighbor") {
+        flatten_families(neighbor);
+        for mut statement in neighbor.take("multihop").into_iter().flat_map(|it| it.body) {
+            statement.name.insert_str(0, "multihop-");
+            neighbor.body.push(statement);
+        }
+    }
+    for network in bgp.all_mut("network") {
+        network.take("network-address");
+    }
+}
+
+/// Tandem derives the unicast address family from each address.
+fn flatten_families(parent: &mut Statement) {
+    for mut family in parent.take_if("address-family", |it| it.arg().ends_with("-unicast")) {
+        family.take("afi-safi");
+        parent.body.append(&mut family.body);
+    }
+}

@@ -1,0 +1,156 @@
+//! A tree of statements without a schema, for both the source and the output.
+
+use std::fmt::Write;
+
+/// The deepest nesting that the parsers accept. It bounds all recursion over the tree.
+pub(crate) const MAX_DEPTH: usize = 32;
+
+/// Starts a placeholder. The space makes it invalid as a name, device, address or password.
+pub(crate) const PLACEHOLDER: &str = "SUPPLY: ";
+
+/// A value that the user must replace with `what`.
+pub(crate) fn placeholder(what: &str) -> String {
+    format!("{PLACEHOLDER}{what}")
+}
+
+/// A keyword with its arguments and, for a block, its body.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Statement {
+    pub(crate) name: String,
+    pub(crate) args: Vec<String>,
+    pub(crate) is_block: bool,
+    pub(crate) body: Vec<Self>,
+    /// The line in the source; `None` for a generated statement.
+    pub(crate) line: Option<u32>,
+}
+
+impl Statement {
+    pub(crate) fn new(name: &str, args: &[&str]) -> Self {
+        Self {
+            name: name.to_owned(),
+            args: args.iter().map(|it| (*it).to_owned()).collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn from_words(words: &[String], line: u32) -> Self {
+        let mut words = words.iter().cloned();
+        Self {
+            name: words.next().unwrap_or_default(),
+            args: words.collect(),
+            line: Some(line),
+            ..Self::default()
+        }
+    }
+
+    /// The first argument, or an empty string.
+    pub(crate) fn arg(&self) -> &str {
+        self.args.first().map_or("", String::as_str)
+    }
+
+    pub(crate) fn words(&self) -> impl Iterator<Item = &str> {
+        [&self.name]
+            .into_iter()
+            .chain(&self.args)
+            .map(String::as_str)
+    }
+
+    pub(crate) fn child(&self, name: &str) -> Option<&Self> {
+        self.body.iter().find(|it| it.name == name)
+    }
+
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        self.child(name).map(Self::arg)
+    }
+
+    /// All descendants at `path`, a list of keywords separated by spaces.
+    pub(crate) fn all(&self, path: &str) -> Vec<&Self> {
+        path.split(' ').fold(vec![self], |level, name| {
+            level
+                .into_iter()
+                .flat_map(|it| &it.body)
+                .filter(|it| it.name == name)
+                .collect()
+        })
+    }
+
+    pub(crate) fn all_mut(&mut self, path: &str) -> Vec<&mut Self> {
+        path.split(' ').fold(vec![self], |level, name| {
+            level
+                .into_iter()
+                .flat_map(|it| &mut it.body)
+                .filter(|it| it.name == name)
+                .collect()
+        })
+    }
+
+    /// Removes and returns the children called `name`.
+    pub(crate) fn take(&mut self, name: &str) -> Vec<Self> {
+        self.take_if(name, |_| true)
+    }
+
+    pub(crate) fn take_if(&mut self, name: &str, select: impl Fn(&Self) -> bool) -> Vec<Self> {
+        self.body
+            .extract_if(.., |it| it.name == name && select(it))
+            .collect()
+    }
+
+    /// Removes the first child called `name` that has one argument, and returns the argument.
+    pub(crate) fn take_value(&mut self, name: &str) -> Option<String> {
+        let index = self
+            .body
+            .iter()
+            .position(|it| it.name == name && it.args.len() == 1 && it.body.is_empty())?;
+        self.body.remove(index).args.pop()
+    }
+
+    /// Replaces a leaf.
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
+        self.take(name);
+        self.body.push(Self::new(name, &[value]));
+    }
+
+    pub(crate) fn set_default(&mut self, name: &str, value: &str) {
+        if self.child(name).is_none() {
+            self.set(name, value);
+        }
+    }
+
+    /// Appends a block.
+    pub(crate) fn add(&mut self, name: &str, keys: &[&str]) -> &mut Self {
+        self.body.push_mut(Self {
+            is_block: true,
+            ..Self::new(name, keys)
+        })
+    }
+
+    /// The block with these keys, which is appended if it is missing.
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "the index comes from the same list"
+    )]
+    pub(crate) fn enter(&mut self, name: &str, keys: &[&str]) -> &mut Self {
+        match self
+            .body
+            .iter()
+            .position(|it| it.name == name && it.args == keys)
+        {
+            Some(index) => &mut self.body[index],
+            None => self.add(name, keys),
+        }
+    }
+
+    /// Appends the statement in Tandem's grammar, with leaves before blocks.
+    pub(crate) fn render(&self, out: &mut String, depth: usize) {
+        let indent = "    ".repeat(depth);
+        let words: Vec<_> = self.words().map(config::quote).collect();
+        let _infallible = writeln!(out, "{indent}{}", words.join(" "));
+        if self.is_block {
+            let (blocks, leaves): (Vec<_>, Vec<_>) = self.body.iter().partition(|it| it.is_block);
+            for child in leaves.into_iter().chain(blocks) {
+                child.render(out, depth + 1);
+            }
+            let _infallible = writeln!(out, "{indent}exit");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! `import::keepalived`.
+
+use import::ImportError;
+use import::NoteKind::{Dropped, Security};
+
+use crate::{assert_contains, subjects, supply};
+
+pub(crate) const GATEWAY: &str = include_str!("../fuzz/seeds/keepalived/gateway");
+
+#[test]
+fn a_complete_file_is_valid_and_forwards_nothing() {
+    let import = import::keepalived(GATEWAY).unwrap();
+    assert!(supply(&import, &[]).authority().services.is_empty());
+    assert_contains(
+        &import,
+        &[
+            "priority 120 advertisement-interval 250 vrid 7 unicast-peer 192.0.2.3",
+            "use-physical-address true accept-mode false",
+            "eth1_30 vlan 30",
+            "192.0.2.1 prefix-length 24 utility-ip-address 192.0.2.2",
+            "198.51.100.9 prefix-length 32",
+            "hold-time 30",
+            "0.0.0.0/0 1 next-hop 203.0.113.2",
+            "198.19.0.0/16 1 blackhole true",
+        ],
+    );
+    assert_eq!(subjects(&import, Security), ["firewall", "authentication"]);
+    assert_eq!(
+        subjects(&import, Dropped),
+        ["notify_master", "198.18.9.0/24 via 192.0.2.9 table 9"]
+    );
+    assert!(!format!("{import:?}").contains("swordfish"));
+}
+
+#[test]
+fn missing_subnets_and_node_addresses_are_named() {
+    for interface in ["eth0", "sync0"] {
+        let text = format!(
+            "vrrp_instance one {{\ninterface {interface}\nvirtual_router_id 1\nvirtual_ipaddress {{ 192.0.2.1 dev eth0 }}\n}}"
+        );
+        let import = import::keepalived(&text).unwrap();
+        assert!(!import.is_valid());
+        supply(&import, &["24", "192.0.2.2", "192.0.2.3"]);
+    }
+}
+
+#[test]
+fn broken_structure_is_refused() {
+    assert!(matches!(
+        import::keepalived("include more.conf"),
+        Err(ImportError::Missing(_))
+    ));
+    for text in ["}", "{", "vrrp_instance one {\n", &"a { ".repeat(10_000)] {
+        assert!(matches!(
+            import::keepalived(text),
+            Err(ImportError::Syntax(1, _))
+        ));
+    }
+}

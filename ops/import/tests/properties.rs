@@ -1,0 +1,51 @@
+//! Seeded property tests, and the fuzz bodies on mutated seeds.
+
+#![expect(unreachable_pub, reason = "the bodies are public for the targets")]
+
+#[path = "../fuzz/src/lib.rs"]
+mod bodies;
+#[path = "../../../proto/wire/fuzz/src/mutation.rs"]
+mod mutation;
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use crate::keepalived::GATEWAY;
+use crate::{ssr, subjects};
+
+#[test]
+fn mutated_seeds_import_or_fail_cleanly() {
+    mutation::on_changed_seeds("ssr", 2_000, bodies::ssr);
+    mutation::on_changed_seeds("keepalived", 2_000, bodies::keepalived);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn an_unknown_keepalived_statement_is_reported(line in 8..38_u32, word in "x[a-z_]{1,12}") {
+        let mut lines: Vec<_> = GATEWAY.lines().collect();
+        lines.insert(usize::try_from(line).unwrap() - 1, &word);
+        let import = import::keepalived(&lines.join("\n")).unwrap();
+        // The authentication block at line 15 is reported as a whole.
+        let expected = if (16..=17).contains(&line) { 15 } else { line };
+        prop_assert!(import.notes.iter().any(|it| it.source_line == Some(expected)));
+    }
+
+    #[test]
+    fn an_unknown_statement_blocks_its_service(
+        place in "(access-policy staff |transport tcp )?",
+        statement in "x[a-z-]{1,12}( [a-z0-9]{1,5}){0,3}",
+    ) {
+        let import = ssr::with(&[&format!("service out {place}{statement}")]);
+        prop_assert!(subjects(&import, import::NoteKind::Supply).contains(&"authority service out enabled"));
+    }
+
+    #[test]
+    fn a_description_stays_text(text in "[ -~]{1,40}") {
+        let line = format!("description {}", config::quote(&text));
+        let import = ssr::with(&[&format!("tenant staff {line}")]);
+        prop_assert!(import.configuration.contains(&line));
+        prop_assert!(config::parse(&import.configuration).is_ok());
+    }
+}
