@@ -47,6 +47,7 @@ fn reworded(words: &[String]) -> Vec<String> {
 const EXAMPLES: &str = "\
 Examples:
   tandem demo                              demonstrate a failover that keeps every session
+  tandem setup                             write a first configuration
   tandem node --config /etc/tandem/node.toml
   tandem                                   open the shell on the local node
   tandem show ha --json
@@ -119,6 +120,10 @@ pub(crate) enum Command {
         after_help = "While any node of the cluster still runs, use 'tandem cluster replace' instead.\n\nExamples:\n  tandem restore west.backup --node a\n  tandem restore west.backup --node b"
     )]
     Restore(bootstrap::restore::RestoreArgs),
+    /// Write the configuration of a NAT pair from a few questions or options.
+    Setup(cli::SetupArgs),
+    /// Convert an SSR or keepalived configuration.
+    Import(cli::ImportArgs),
     /// Check a configuration file, or a node.toml, without applying it.
     Validate(cli::ValidateArgs),
 }

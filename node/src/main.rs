@@ -87,6 +87,8 @@ fn main() -> ExitCode {
         Command::Cluster(command) => bootstrap::run(command),
         Command::Backup(args) => bootstrap::backup::run(&args),
         Command::Restore(args) => bootstrap::restore::run(&args),
+        Command::Setup(args) => cli::run_setup(&args),
+        Command::Import(args) => cli::run_import(&args),
         Command::Validate(args) => cli::run_validate(&args, bootstrap::inspect),
     }
 }

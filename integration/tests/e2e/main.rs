@@ -29,6 +29,7 @@ mod operator;
 mod processors;
 mod robustness;
 mod routes;
+mod setup;
 mod split;
 mod support;
 mod survivor;
@@ -76,6 +77,7 @@ const SUITES: &[Suite] = &[
     ("processors", processors::CASES),
     ("robustness", robustness::CASES),
     ("routes", routes::CASES),
+    ("setup", setup::CASES),
     ("split", split::CASES),
     ("survivor", survivor::CASES),
     ("svr", svr::CASES),

@@ -14,10 +14,12 @@ mod args;
 mod client;
 mod configure;
 mod failure;
+mod import;
 mod members;
 mod regular_file;
 mod render;
 mod request;
+mod setup;
 mod shell;
 mod show;
 mod stopwatch;
@@ -47,10 +49,12 @@ pub use failure::{
     EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_PARTIAL,
     EXIT_STALE, EXIT_UNKNOWN, Failure,
 };
+pub use import::{ImportArgs, run_import};
 pub use members::{MembersAction, members, run_members};
 pub use regular_file::text_of;
 pub use render::date_line;
 pub use request::{request, run_request};
+pub use setup::{SetupArgs, run_setup};
 pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell, with_dashes};
 pub use show::{Page, run_show, show};
 pub use top::{TopArgs, run_top, top_once};

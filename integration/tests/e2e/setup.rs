@@ -1,0 +1,95 @@
+//! A new cluster starts from the output of `tandem setup` or `tandem import`, and survives a node failure.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use integration::{Files, Pair};
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use types::ClusterVersion;
+
+use crate::TANDEM;
+use crate::support::Load;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(the_output_of_setup_runs),
+    case!(an_imported_keepalived_pair_runs),
+];
+
+const VLAN: &str = "\
+config authority router pair node a device-interface lan network-interface guest vlan 30
+config authority router pair node a device-interface lan network-interface guest address 198.19.30.1 prefix-length 24
+";
+
+const KEEPALIVED: &str = "\
+vrrp_instance gateway {
+    interface lan0
+    virtual_router_id 7
+    advert_int 0.1
+    nopreempt
+    unicast_src_ip 192.0.2.2
+    unicast_peer { 192.0.2.3 }
+    virtual_ipaddress {
+        192.0.2.1/24
+        203.0.113.1/24 dev wan0
+    }
+}
+";
+
+fn the_output_of_setup_runs(sandbox: &Sandbox) -> Result<()> {
+    let words = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
+    let text = output(Command::new(TANDEM).args(words.split(' ')))?;
+    commit_and_fail_over(sandbox, &text, VLAN)
+}
+
+fn an_imported_keepalived_pair_runs(sandbox: &Sandbox) -> Result<()> {
+    let file = sandbox.directory().join("keepalived.conf");
+    std::fs::write(&file, KEEPALIVED)?;
+    let text = output(
+        Command::new(TANDEM)
+            .args(["import", "keepalived"])
+            .arg(&file),
+    )?;
+    // Fills in the suggested service, as a user would.
+    let text = text
+        .replace("# config", "config")
+        .replace("TENANT", "lan0")
+        .replace("DEVICE", "wan0")
+        .replace("UPLINK", "wan0");
+    commit_and_fail_over(
+        sandbox,
+        &text,
+        "config authority tenant lan0 description Staff\n",
+    )
+}
+
+fn output(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Starts with `text`, and commits `addition` under load. The addition goes first, to reorder the entries.
+fn commit_and_fail_over(sandbox: &Sandbox, text: &str, addition: &str) -> Result<()> {
+    let edit = |name: &str, old: &str| if name == "site.conf" { text } else { old }.to_owned();
+    let (mut pair, first) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    pair.has_cluster_version(ClusterVersion::NEWEST)?;
+    let load = Load::start(&pair, 10)?;
+    pair.copied(load.sessions())?;
+    let changed = [addition, text].concat();
+    pair.commit(first, &changed)?.did("")?;
+    ensure!(pair.runs(first)? == changed, "the stored text differs");
+    load.everything_goes_on()?;
+    pair.ready()?;
+    pair.fail(first)?;
+    pair.active(first.other())?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
+}

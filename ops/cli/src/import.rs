@@ -1,0 +1,85 @@
+//! `tandem import FORMAT FILE`: prints a converted configuration, and notes on standard error.
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, ValueEnum};
+use import::Note;
+use serde_json::json;
+
+use crate::failure::Failure;
+use crate::regular_file::text_of;
+
+/// The arguments of `tandem import`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "\
+Standard error lists each statement that is not carried over, and each value that you must supply.
+
+Examples:
+  tandem import ssr running.txt > site.conf
+  tandem import keepalived /etc/keepalived/keepalived.conf > site.conf")]
+pub struct ImportArgs {
+    /// The format of the file.
+    #[arg(value_enum)]
+    format: Format,
+    /// The file to convert.
+    file: PathBuf,
+    /// Print one JSON object with the configuration and the notes.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Format {
+    /// The output of 'show config running' on a Session Smart Router.
+    Ssr,
+    /// The keepalived.conf of one machine of a pair.
+    Keepalived,
+}
+
+/// Runs `tandem import`.
+pub fn run_import(args: &ImportArgs) -> ExitCode {
+    convert(args).map_or_else(|failure| failure.report(args.json), |()| ExitCode::SUCCESS)
+}
+
+fn convert(args: &ImportArgs) -> Result<(), Failure> {
+    let text = text_of(&args.file, types::MAX_CONFIGURATION_BYTES).map_err(|cause| {
+        Failure::Unreadable {
+            path: args.file.clone(),
+            cause,
+        }
+    })?;
+    let result = match args.format {
+        Format::Ssr => import::ssr(&text),
+        Format::Keepalived => import::keepalived(&text),
+    };
+    let import = result.map_err(|error| {
+        Failure::Cannot(format!("cannot import {}: {error}", args.file.display()))
+    })?;
+    if args.json {
+        let note = |it: &Note| {
+            json!({
+                "kind": it.kind.name(),
+                "source_line": it.source_line,
+                "output_line": it.output_line,
+                "subject": it.subject,
+                "message": it.message,
+            })
+        };
+        let notes: Vec<_> = import.notes.iter().map(note).collect();
+        let object = json!({ "configuration": import.configuration, "valid": import.is_valid(), "notes": notes });
+        return Ok(writeln!(io::stdout(), "{object}")?);
+    }
+    io::stdout().write_all(import.configuration.as_bytes())?;
+    let mut err = io::stderr().lock();
+    for note in &import.notes {
+        writeln!(err, "{note}")?;
+    }
+    let summary = if import.is_valid() {
+        "The configuration is valid. Review it before you commit it."
+    } else {
+        "The configuration is incomplete. Resolve each 'supply' note, then run 'tandem validate'."
+    };
+    Ok(writeln!(err, "{summary}")?)
+}

@@ -1,0 +1,100 @@
+//! `tandem setup`: writes the configuration of a NAT pair, and prints the commands that start it.
+
+mod questions;
+mod site;
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use serde_json::json;
+
+use self::questions::Answers;
+use self::site::Pair;
+use crate::failure::Failure;
+
+/// The arguments of `tandem setup`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "\
+Asks for what the options leave out. It changes nothing but the output file, which must not exist.
+
+Examples:
+  tandem setup
+  tandem setup --lan eth1 --lan-address 192.0.2.1/24 --wan eth0 --wan-address 203.0.113.2/30 --gateway 203.0.113.1
+  tandem setup --lan eth1 --lan-address 192.0.2.1/24 --wan eth0 --wan-address dhcp --dhcp-range 192.0.2.100-192.0.2.199")]
+pub struct SetupArgs {
+    #[command(flatten)]
+    answers: Answers,
+    /// The file to write; '-' is standard output.
+    #[arg(long, short, value_name = "FILE", default_value = "site.conf")]
+    output: PathBuf,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs `tandem setup`.
+pub fn run_setup(args: &SetupArgs) -> ExitCode {
+    setup(args).map_or_else(|failure| failure.report(args.json), |()| ExitCode::SUCCESS)
+}
+
+fn setup(args: &SetupArgs) -> Result<(), Failure> {
+    let file = Some(args.output.as_path()).filter(|it| *it != Path::new("-"));
+    if let Some(file) = file.filter(|it| it.exists()) {
+        return Err(Failure::Cannot(format!(
+            "{} exists; remove it, or choose another file with --output",
+            file.display()
+        )));
+    }
+    let site = args
+        .answers
+        .clone()
+        .complete(&mut io::stdin().lock(), &mut io::stderr())?;
+    let text = site.configuration()?;
+    if let Some(file) = file {
+        file.parent()
+            .map_or(Ok(()), std::fs::create_dir_all)
+            .and_then(|()| File::create_new(file))
+            .and_then(|mut it| it.write_all(text.as_bytes()))
+            .map_err(|error| {
+                Failure::Cannot(format!("cannot write {}: {error}", file.display()))
+            })?;
+    }
+    let name = file.map(Path::to_string_lossy);
+    let next = next_steps(name.as_deref().unwrap_or("site.conf"), site.ha_addresses);
+    if args.json {
+        writeln!(
+            io::stdout(),
+            "{}",
+            json!({ "file": name, "configuration": text, "next_steps": next })
+        )?;
+    } else if let Some(name) = name {
+        let Pair(a, b) = site.node_addresses;
+        write!(
+            io::stdout(),
+            "Wrote {name}. The nodes use {a} and {b} on the LAN.\n\n{next}"
+        )?;
+    } else {
+        write!(io::stdout(), "{text}")?;
+        write!(io::stderr(), "\n{next}")?;
+    }
+    Ok(())
+}
+
+fn next_steps(file: &str, Pair(a, b): Pair) -> String {
+    let file = file.replace('\'', r"'\''");
+    format!("\
+Bring the LAN and WAN devices up without addresses. On the HA link, give node a {a} and node b {b}.
+On node a:
+  tandem cluster init --cluster site --router pair --node a --address {a}:7400 --ha-link ha0={a}:7401,{b}:7401 --configuration '{file}'
+  systemctl enable --now tandem
+  tandem cluster token
+On node b, with that token:
+  tandem cluster join --token TOKEN --node b --address {b}:7400 --ha-link ha0={b}:7401,{a}:7401
+  systemctl enable --now tandem
+  tandem show ha
+To add a witness, start with 'tandem cluster token --kind witness'.
+")
+}

@@ -1,0 +1,121 @@
+//! The configuration of a NAT pair.
+
+use std::net::Ipv4Addr;
+
+use config::quote;
+use ipnet::Ipv4Net;
+
+use crate::failure::Failure;
+
+/// Two addresses: those of nodes a and b, or the ends of a range.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pair(pub(super) Ipv4Addr, pub(super) Ipv4Addr);
+
+pub(super) struct Site {
+    pub(super) lan: String,
+    pub(super) lan_address: Ipv4Net,
+    pub(super) node_addresses: Pair,
+    pub(super) wan: String,
+    /// The WAN address and its gateway; `None` for DHCP.
+    pub(super) static_uplink: Option<(Ipv4Net, Ipv4Addr)>,
+    pub(super) dhcp_range: Option<Pair>,
+    pub(super) dns: Vec<Ipv4Addr>,
+    pub(super) vrid: u8,
+    pub(super) ha_addresses: Pair,
+}
+
+impl Site {
+    /// The validated text.
+    pub(super) fn configuration(&self) -> Result<String, Failure> {
+        let mut lines = [
+            "name site",
+            "tenant lan name lan",
+            "service internet address 0.0.0.0/0",
+            "service internet access-policy lan permission allow",
+            "router pair service-route internet service-name internet",
+            "router pair service-route internet next-hop a wan interface wan",
+        ]
+        .map(str::to_owned)
+        .to_vec();
+        lines.extend(
+            self.dns
+                .iter()
+                .map(|it| format!("router pair dns server {it}")),
+        );
+        lines.extend(device("lan", &self.lan, self.vrid, &self.lan_settings()));
+        lines.extend(device(
+            "wan",
+            &self.wan,
+            self.vrid + 1,
+            &self.wan_settings(),
+        ));
+        lines.push("router pair node b mirror a".to_owned());
+        lines.push(format!("router pair node b device-interface lan network-interface lan address {} utility-ip-address {}", self.lan_address.addr(), self.node_addresses.1));
+        let text = format!("config authority\n    {}\nexit\n", lines.join("\n    "));
+        config::check(&text).map_err(|problems| {
+            let errors = problems.into_iter().filter(config::Problem::is_error);
+            let errors: Vec<_> = errors
+                .map(|it| config::Problem { at: None, ..it }.to_string())
+                .collect();
+            Failure::Cannot(format!(
+                "these settings are not valid, and nothing was written:\n{}",
+                errors.join("\n")
+            ))
+        })?;
+        Ok(text)
+    }
+
+    fn lan_settings(&self) -> Vec<String> {
+        let ip = self.lan_address.addr();
+        let mut settings = vec![
+            "tenant lan".to_owned(),
+            format!(
+                "address {ip} prefix-length {}",
+                self.lan_address.prefix_len()
+            ),
+            format!("address {ip} utility-ip-address {}", self.node_addresses.0),
+        ];
+        if let Some(Pair(first, last)) = self.dhcp_range {
+            settings.push(format!(
+                "address {ip} host-service dhcp-server address-pool {first} end-address {last}"
+            ));
+        }
+        if self.dhcp_range.is_some() || !self.dns.is_empty() {
+            settings.push("dns-forwarder true".to_owned());
+        }
+        settings
+    }
+
+    fn wan_settings(&self) -> Vec<String> {
+        let mut settings = vec!["source-nat true".to_owned()];
+        match self.static_uplink {
+            Some((address, gateway)) => settings.extend([
+                format!(
+                    "address {} prefix-length {}",
+                    address.addr(),
+                    address.prefix_len()
+                ),
+                format!("address {} gateway {gateway}", address.addr()),
+            ]),
+            None => settings.push("dhcp v4".to_owned()),
+        }
+        settings
+    }
+}
+
+fn device(name: &str, linux: &str, vrid: u8, settings: &[String]) -> Vec<String> {
+    let mut lines = vec![
+        format!("router pair node a device-interface {name}"),
+        format!("    interface-name {}", quote(linux)),
+        "    vrrp enabled true".to_owned(),
+        format!("    vrrp vrid {vrid}"),
+        "    vrrp advertisement-interval 100".to_owned(),
+    ];
+    lines.extend(
+        settings
+            .iter()
+            .map(|it| format!("    network-interface {name} {it}")),
+    );
+    lines.push("exit".to_owned());
+    lines
+}
