@@ -9,7 +9,7 @@
 //! - [`fpm`] decodes routes from the routing stack.
 //! - [`svr`] encodes secure vector routing metadata.
 //!
-//! The crate never panics on input, allocates per packet or makes forwarding decisions.
+//! The crate never panics on input, allocates per forwarded packet or makes forwarding decisions.
 
 #![forbid(unsafe_code)]
 
@@ -20,6 +20,7 @@ pub mod arp;
 pub mod bfd;
 pub mod build;
 pub mod checksum;
+pub mod dhcp;
 pub mod ethernet;
 pub mod fabric;
 pub mod fpm;

@@ -16,6 +16,8 @@
 mod arp;
 #[path = "../fuzz/src/bfd.rs"]
 mod bfd;
+#[path = "../fuzz/src/dhcp.rs"]
+mod dhcp;
 #[path = "../fuzz/src/extensions.rs"]
 mod extensions;
 #[path = "../fuzz/src/fabric.rs"]
@@ -64,6 +66,11 @@ fn arp_packets_hold_their_claims_on_changed_seeds() {
 #[test]
 fn bfd_packets_hold_their_claims_on_changed_seeds() {
     mutation::on_changed_seeds("bfd", COUNT, bfd::run);
+}
+
+#[test]
+fn dhcp_messages_round_trip_on_changed_seeds() {
+    mutation::on_changed_seeds("dhcp", COUNT, dhcp::run);
 }
 
 #[test]

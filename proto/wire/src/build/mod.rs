@@ -9,6 +9,7 @@ mod ndp;
 mod remake;
 mod router_advertisement;
 mod tcp;
+mod udp;
 mod vrrp;
 
 use std::net::IpAddr;
@@ -34,6 +35,7 @@ pub use remake::{Remade, Segment, remake};
 pub use router_advertisement::{PrefixInformation, RouterAdvertisement, router_advertisement};
 pub(crate) use tcp::tcp_request;
 pub use tcp::{tcp_reset, tcp_syn};
+pub use udp::udp_v4;
 pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, vrrp_unicast};
 
 /// TTL of what we originate (RFC 1812 §5.3.1's recommendation for hosts, as everybody uses it).

@@ -1,0 +1,5 @@
+//! Fuzzes DHCP: every parsed message round-trips.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| wire_fuzz::dhcp::run(data));

@@ -1,0 +1,35 @@
+//! Builds UDP datagrams over IPv4.
+
+use core::net::SocketAddrV4;
+
+use types::{MacAddr, Protocol};
+
+use super::{Covers, Envelope, TOS_CONTROL, TTL};
+use crate::udp;
+
+/// Writes a frame with one datagram. Returns `None` if `payload` is too long.
+pub fn udp_v4(
+    out: &mut Vec<u8>,
+    (src_mac, src): (MacAddr, SocketAddrV4),
+    (dst_mac, dst): (MacAddr, SocketAddrV4),
+    payload: &[u8],
+) -> Option<()> {
+    let envelope = Envelope {
+        dst_mac,
+        src_mac,
+        src: (*src.ip()).into(),
+        dst: (*dst.ip()).into(),
+        protocol: Protocol::UDP,
+        tos: TOS_CONTROL,
+        ttl: TTL,
+    };
+    let length = u16::try_from(udp::HEADER_LEN + payload.len()).ok()?;
+    envelope.write(length, out)?;
+    out.extend(
+        [src.port(), dst.port(), length, 0]
+            .into_iter()
+            .flat_map(u16::to_be_bytes),
+    );
+    out.extend(payload);
+    envelope.seal(udp::CHECKSUM, Covers::PseudoHeader, out)
+}

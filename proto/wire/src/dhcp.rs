@@ -1,0 +1,274 @@
+//! DHCP messages on Ethernet (RFC 2131), with option overload and long options (RFC 3396).
+//!
+//! Unlike the other parsers, this one allocates. It runs behind the punt path's rate limit.
+
+use core::net::Ipv4Addr;
+use std::collections::BTreeMap;
+
+use types::MacAddr;
+
+use crate::bytes::{array, be16, be32};
+
+/// The UDP port of servers and relay agents.
+pub const SERVER_PORT: u16 = 67;
+/// The UDP port of clients.
+pub const CLIENT_PORT: u16 = 68;
+
+const COOKIE: [u8; 4] = [99, 130, 83, 99];
+const BROADCAST: u16 = 0x8000;
+/// RFC 1542 §2.1 lets relay agents discard shorter messages.
+const MIN_LEN: usize = 300;
+const PAD: u8 = 0;
+const OVERLOAD: u8 = 52;
+const END: u8 = 255;
+
+/// Option codes (RFC 2132).
+pub mod option {
+    /// Subnet mask.
+    pub const SUBNET_MASK: u8 = 1;
+    /// Default routers.
+    pub const ROUTER: u8 = 3;
+    /// DNS resolvers.
+    pub const DOMAIN_SERVER: u8 = 6;
+    /// The client's name.
+    pub const HOST_NAME: u8 = 12;
+    /// Requested IP address.
+    pub const REQUESTED_ADDRESS: u8 = 50;
+    /// Lease time in seconds.
+    pub const LEASE_TIME: u8 = 51;
+    /// See [`Kind`](super::Kind).
+    pub const MESSAGE_TYPE: u8 = 53;
+    /// Server identifier.
+    pub const SERVER_ID: u8 = 54;
+    /// Parameter request list.
+    pub const PARAMETERS: u8 = 55;
+    /// The longest message that the client accepts.
+    pub const MAX_SIZE: u8 = 57;
+    /// T1 in seconds.
+    pub const RENEWAL_TIME: u8 = 58;
+    /// T2 in seconds.
+    pub const REBINDING_TIME: u8 = 59;
+    /// Client identifier.
+    pub const CLIENT_ID: u8 = 61;
+    /// Relay agent information (RFC 3046).
+    pub const RELAY_AGENT: u8 = 82;
+}
+
+/// The DHCP message type.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Kind(pub u8);
+
+impl Kind {
+    /// A client looks for servers.
+    pub const DISCOVER: Self = Self(1);
+    /// A server offers an address.
+    pub const OFFER: Self = Self(2);
+    /// A client takes or extends a lease.
+    pub const REQUEST: Self = Self(3);
+    /// A client found its address in use.
+    pub const DECLINE: Self = Self(4);
+    /// A server grants a lease.
+    pub const ACK: Self = Self(5);
+    /// A server refuses an address.
+    pub const NAK: Self = Self(6);
+    /// A client ends its lease.
+    pub const RELEASE: Self = Self(7);
+    /// A client asks for options only.
+    pub const INFORM: Self = Self(8);
+}
+
+/// A message. Fields have the names of RFC 2131 §2.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Message {
+    /// Whether `op` is BOOTREPLY.
+    pub is_reply: bool,
+    /// The number of relay agents passed.
+    pub hops: u8,
+    /// Transaction ID.
+    pub xid: u32,
+    /// Seconds since the client began.
+    pub secs: u16,
+    /// Whether the client needs broadcast replies.
+    pub broadcast: bool,
+    /// The address that the client uses.
+    pub ciaddr: Ipv4Addr,
+    /// The address offered or granted.
+    pub yiaddr: Ipv4Addr,
+    /// The boot server.
+    pub siaddr: Ipv4Addr,
+    /// The first relay agent.
+    pub giaddr: Ipv4Addr,
+    /// The client's MAC address.
+    pub chaddr: MacAddr,
+    /// The server's name.
+    pub sname: [u8; 64],
+    /// The boot file.
+    pub file: [u8; 128],
+    /// Option values by code.
+    pub options: BTreeMap<u8, Vec<u8>>,
+}
+
+impl Message {
+    /// A message with no addresses, and no option but its type.
+    pub fn new(kind: Kind, xid: u32, chaddr: MacAddr) -> Self {
+        Self {
+            is_reply: matches!(kind, Kind::OFFER | Kind::ACK | Kind::NAK),
+            hops: 0,
+            xid,
+            secs: 0,
+            broadcast: false,
+            ciaddr: Ipv4Addr::UNSPECIFIED,
+            yiaddr: Ipv4Addr::UNSPECIFIED,
+            siaddr: Ipv4Addr::UNSPECIFIED,
+            giaddr: Ipv4Addr::UNSPECIFIED,
+            chaddr,
+            sname: [0; 64],
+            file: [0; 128],
+            options: BTreeMap::from([(option::MESSAGE_TYPE, vec![kind.0])]),
+        }
+    }
+
+    /// Parses a UDP payload. Returns `None` if it is malformed or not for Ethernet.
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let [op @ (1 | 2), 1, 6, hops] = array(bytes, 0)? else {
+            return None;
+        };
+        let address = |at| be32(bytes, at).map(Ipv4Addr::from_bits);
+        let (mut sname, mut file): ([u8; 64], [u8; 128]) = (array(bytes, 44)?, array(bytes, 108)?);
+        let mut options = BTreeMap::new();
+        read_options(bytes.get(236..)?.strip_prefix(&COOKIE)?, &mut options)?;
+        if let Some(&[overload]) = options.get(&OVERLOAD).map(Vec::as_slice) {
+            for (bit, field) in [(1, file.as_mut_slice()), (2, sname.as_mut_slice())] {
+                if overload & bit != 0 {
+                    read_options(field, &mut options)?;
+                    field.fill(0);
+                }
+            }
+        }
+        options.remove(&OVERLOAD);
+        Some(Self {
+            is_reply: op == 2,
+            hops,
+            xid: be32(bytes, 4)?,
+            secs: be16(bytes, 8)?,
+            broadcast: be16(bytes, 10)? & BROADCAST != 0,
+            ciaddr: address(12)?,
+            yiaddr: address(16)?,
+            siaddr: address(20)?,
+            giaddr: address(24)?,
+            chaddr: MacAddr(array(bytes, 28)?),
+            sname,
+            file,
+            options,
+        })
+    }
+
+    /// Encodes the UDP payload, with the message type first and the relay agent's option last.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![1 + u8::from(self.is_reply), 1, 6, self.hops];
+        out.extend(self.xid.to_be_bytes());
+        out.extend(self.secs.to_be_bytes());
+        out.extend((u16::from(self.broadcast) * BROADCAST).to_be_bytes());
+        out.extend(
+            [self.ciaddr, self.yiaddr, self.siaddr, self.giaddr]
+                .iter()
+                .flat_map(Ipv4Addr::octets),
+        );
+        out.extend(self.chaddr.0);
+        out.extend([0; 10]);
+        out.extend(self.sname);
+        out.extend(self.file);
+        out.extend(COOKIE);
+        let mut options: Vec<_> = self.options.iter().collect();
+        options.sort_by_key(|(code, _)| {
+            (
+                **code != option::MESSAGE_TYPE,
+                **code == option::RELAY_AGENT,
+            )
+        });
+        for (code, value) in options {
+            if value.is_empty() {
+                out.extend([*code, 0]);
+            }
+            for part in value.chunks(u8::MAX.into()) {
+                out.extend([*code, u8::try_from(part.len()).unwrap_or(u8::MAX)]);
+                out.extend(part);
+            }
+        }
+        out.push(END);
+        out.resize(out.len().max(MIN_LEN), PAD);
+        out
+    }
+
+    /// The message type; `None` for BOOTP.
+    pub fn kind(&self) -> Option<Kind> {
+        self.get(option::MESSAGE_TYPE)?.first().copied().map(Kind)
+    }
+
+    /// The value of an option.
+    pub fn get(&self, code: u8) -> Option<&[u8]> {
+        self.options.get(&code).map(Vec::as_slice)
+    }
+
+    /// The value of a 32-bit option.
+    pub fn number(&self, code: u8) -> Option<u32> {
+        be32(self.get(code)?, 0)
+    }
+
+    /// The first address of an option.
+    pub fn address(&self, code: u8) -> Option<Ipv4Addr> {
+        self.addresses(code).next()
+    }
+
+    /// All addresses of an option.
+    pub fn addresses(&self, code: u8) -> impl Iterator<Item = Ipv4Addr> {
+        let (addresses, _) = self.get(code).unwrap_or_default().as_chunks::<4>();
+        addresses.iter().copied().map(Ipv4Addr::from)
+    }
+
+    /// Adds or replaces an option.
+    pub fn set(&mut self, code: u8, value: impl Into<Vec<u8>>) {
+        self.options.insert(code, value.into());
+    }
+}
+
+fn read_options(mut bytes: &[u8], options: &mut BTreeMap<u8, Vec<u8>>) -> Option<()> {
+    loop {
+        bytes = match bytes {
+            [] | [END, ..] => return Some(()),
+            [PAD, rest @ ..] => rest,
+            [_] => return None,
+            [code, length, rest @ ..] => {
+                let (value, rest) = rest.split_at_checked(usize::from(*length))?;
+                options.entry(*code).or_default().extend(value);
+                rest
+            }
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_continue_in_overloaded_fields() {
+        let mut message = Message::new(Kind::ACK, 1, MacAddr::ZERO);
+        message.set(OVERLOAD, [3]);
+        message.set(option::HOST_NAME, "a");
+        message.file[..3].copy_from_slice(b"\x0c\x01b");
+        message.sname[..3].copy_from_slice(b"\x0c\x01c");
+        let parsed = Message::parse(&message.encode()).unwrap();
+        assert_eq!(parsed.get(option::HOST_NAME).unwrap(), b"abc");
+        assert_eq!(parsed.file, [0; 128]);
+    }
+
+    #[test]
+    fn a_long_option_is_split_and_a_truncated_one_is_refused() {
+        let mut message = Message::new(Kind::ACK, 1, MacAddr::ZERO);
+        message.set(224, [7; 300]);
+        let bytes = message.encode();
+        assert_eq!(Message::parse(&bytes), Some(message));
+        assert_eq!(Message::parse(&bytes[..400]), None);
+    }
+}
