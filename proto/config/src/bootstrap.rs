@@ -42,6 +42,8 @@ pub struct Bootstrap {
     pub api_socket: PathBuf,
     /// Where FRR's daemons are.
     pub frr_directory: PathBuf,
+    /// The dnsmasq executable.
+    pub dnsmasq_program: PathBuf,
     /// Heartbeat paths to the other node; none on the witness and on a single node.
     pub ha_links: Vec<HaLink>,
     /// Programs that run after a role change, in this order.
@@ -80,6 +82,7 @@ impl Bootstrap {
             configuration: self.configuration.map(root),
             api_socket: root(self.api_socket),
             frr_directory: root(self.frr_directory),
+            dnsmasq_program: root(self.dnsmasq_program),
             security: match self.security {
                 Security::Tls {
                     ca,

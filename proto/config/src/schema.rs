@@ -18,6 +18,7 @@ pub mod api;
 pub mod authority;
 pub mod bgp;
 pub mod condition;
+pub mod dhcp;
 pub mod host_service;
 pub mod interface;
 pub mod kind;

@@ -7,8 +7,10 @@
 mod access;
 mod api;
 mod authority;
+mod dhcp;
 mod host_service;
 mod interface;
+mod lease;
 mod monitoring;
 mod peer;
 mod router;
@@ -24,8 +26,10 @@ pub use authority::{
     SessionTypes, Source, SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,
     TransportStateEnforcement,
 };
+pub use dhcp::{Dhcp, DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpRelay, DhcpServer};
 pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
+pub use lease::LeasedAddress;
 pub use monitoring::{KeptProfile, MatchType, Monitoring, Shelf};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{

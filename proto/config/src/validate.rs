@@ -7,6 +7,7 @@ mod access;
 mod address;
 mod build;
 mod device;
+mod dhcp;
 mod expand;
 mod generated;
 mod global_id;
@@ -128,6 +129,7 @@ fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut F
         device::check(router, findings);
         global_id::check(router, findings);
         address::check(router, findings);
+        dhcp::check(router, findings);
         pair::check(router, findings);
         host_interface::check(router, findings);
         host_service::check(authority, router, findings);

@@ -19,6 +19,14 @@ const MAX_SOCKET_PATH: usize = 107;
 
 /// Where Debian's package has the daemons.
 const DEBIANS_FRR: &str = "/usr/lib/frr";
+const DEBIANS_DNSMASQ: &str = "/usr/sbin/dnsmasq";
+
+const OPTIONAL_PATHS: [&str; 4] = [
+    "configuration",
+    "api-socket",
+    "frr-directory",
+    "dnsmasq-program",
+];
 
 /// Reads a file's text. Relative paths stay so: [`Bootstrap::rooted_in`] completes them.
 pub fn read(text: &str) -> Result<Bootstrap, Vec<Problem>> {
@@ -47,9 +55,9 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
     if data_directory.is_none() {
         root.missing_unless_given(file, "data-directory", "write data-directory = \"PATH\"");
     }
-    let configuration = part::path(&mut root, file, "configuration");
-    let api_socket = part::path(&mut root, file, "api-socket");
-    let frr_directory = part::path(&mut root, file, "frr-directory");
+    let [configuration, api_socket, frr_directory, dnsmasq] =
+        OPTIONAL_PATHS.map(|key| part::path(&mut root, file, key));
+
     let store: Option<StoreChoice> = part::choice(&mut root, file, "store");
     let port: Option<PortChoice> = part::choice(&mut root, file, "port");
     let fast_path: Option<FastPathChoice> = part::choice(&mut root, file, "fast-path");
@@ -85,6 +93,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
         data_directory: data_directory?.value,
         configuration: configuration.map(|path| path.value),
         frr_directory: frr_directory.map_or_else(|| DEBIANS_FRR.into(), |path| path.value),
+        dnsmasq_program: dnsmasq.map_or_else(|| DEBIANS_DNSMASQ.into(), |path| path.value),
         members: ordered(members),
         edition: edition.unwrap_or_default(),
         ha_links: links.into_iter().map(|link| link.value).collect(),

@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::{ACCESS_POLICY, TRANSPORT};
-use super::{Branch, DESCRIPTION, Disturbs, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Disturbs, Item, Kind, Leaf, dhcp};
 use crate::keyword::{Keyword, words};
 use crate::valid::HostServiceType;
 
@@ -46,15 +46,27 @@ pub static HOST_SERVICE: Branch = Branch {
     help: "A service of the node's Linux on the interface's addresses; only an access-policy opens it.",
 };
 
+/// Key of a host-service on one address.
+pub static ADDRESS_SERVICE_TYPE: Leaf = Leaf::new(
+    "service-type",
+    Kind::Choice(|| [words::<HostServiceType>(), vec![dhcp::DHCP_SERVER]].concat()),
+    "A service as for the network-interface, or the DHCP server of this subnet.",
+)
+.since(ClusterVersion::V16);
+
 /// A service on one address.
 pub static ADDRESS_HOST_SERVICE: Branch = Branch {
     name: "host-service",
-    keys: &[&SERVICE_TYPE],
-    items: &[
+    keys: &[&ADDRESS_SERVICE_TYPE],
+    items: dhcp::with_options![
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&HOST_SERVICE_ENABLED),
         Item::Branch(&TRANSPORT),
         Item::Branch(&ACCESS_POLICY),
+        Item::Leaf(&dhcp::SERVER_NAME),
+        Item::Leaf(&dhcp::MAX_LEASE_TIME),
+        Item::Branch(&dhcp::ADDRESS_POOL),
+        Item::Branch(&dhcp::STATIC_ASSIGNMENT),
     ],
     since: ClusterVersion::V16,
     help: "A service on this address and its utility-ip-address; it takes precedence over those of the network-interface.",

@@ -3,6 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
+use super::dhcp::{DHCP, DHCP_RELAY, DNS_FORWARDER};
 use super::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE};
 use super::peer::{
     ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, MAX_WAYPOINTS, PATH_BFD,
@@ -236,7 +237,7 @@ pub static ADDRESS: Branch = Branch {
         Item::Branch(&ADDRESS_HOST_SERVICE),
     ],
     since: ClusterVersion::V13,
-    help: "An address with its subnet; a network-interface needs at least one.",
+    help: "An address with its subnet; a network-interface without dhcp v4 needs at least one.",
 };
 
 /// The interface's number.
@@ -328,6 +329,9 @@ pub static NETWORK_INTERFACE: Branch = Branch {
         Item::Leaf(&VLAN),
         Item::Leaf(&MTU),
         Item::Leaf(&ENFORCED_MSS),
+        Item::Leaf(&DHCP),
+        Item::Leaf(&DHCP_RELAY),
+        Item::Leaf(&DNS_FORWARDER),
         Item::Leaf(&INTERFACE_TENANT),
         Item::Leaf(&SOURCE_NAT),
         Item::Leaf(&INTER_ROUTER_SECURITY),

@@ -5,6 +5,7 @@ use types::ClusterVersion;
 use super::alarm::THRESHOLD_PROFILE;
 use super::authority::NAME;
 use super::condition::{ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS};
+use super::dhcp::DNS;
 use super::metrics::SYSTEM;
 use super::node::NODE;
 use super::peer::{PEERING_NAME, ROUTE_PEER};
@@ -349,6 +350,7 @@ pub static ROUTER: Branch = Branch {
         Item::Branch(&HA),
         Item::Branch(&THRESHOLD_PROFILE),
         Item::Branch(&SYSTEM),
+        Item::Branch(&DNS),
         Item::Branch(&NODE),
     ],
     since: ClusterVersion::V13,

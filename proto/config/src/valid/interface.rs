@@ -110,6 +110,10 @@ pub struct NetworkInterface {
     pub enforced_mss: EnforcedMss,
     /// Largest IP packet that leaves in one piece.
     pub mtu: u16,
+    /// Its DHCP role.
+    pub dhcp: super::Dhcp,
+    /// Whether the DNS forwarder answers here.
+    pub dns_forwarder: bool,
     /// Whose traffic arrives here; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The neighborhoods it is in, for tenants that are known by their senders' addresses.
@@ -120,7 +124,7 @@ pub struct NetworkInterface {
     pub router_advertisement: Option<super::RouterAdvertisement>,
     /// Whether sessions that leave here get this interface's address.
     pub source_nat: bool,
-    /// Its addresses; at least one.
+    /// Its addresses. Only a DHCP client may have none.
     pub addresses: Vec<Address>,
 }
 

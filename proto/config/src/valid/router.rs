@@ -27,6 +27,8 @@ pub struct Router {
     pub session_limits: types::SessionLimits,
     /// Idle timeout of DNS over UDP.
     pub dns_timeout: core::time::Duration,
+    /// Upstream DNS resolvers.
+    pub resolvers: Vec<IpAddr>,
     /// What shares fate; at most one in this release, and every shared device-interface is in it.
     pub redundancy_groups: Vec<RedundancyGroup>,
     /// How services are delivered; those of disabled services are left out.

@@ -15,7 +15,7 @@ use crate::schema::interface::{GATEWAY, IP_ADDRESS, PREFIX_LENGTH, UTILITY_IP_AD
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
-        if interface.addresses.is_empty() {
+        if interface.addresses.is_empty() && !super::dhcp::is_client(interface.block) {
             findings.error(
                 interface
                     .block

@@ -13,6 +13,7 @@ mod address;
 mod authority;
 mod derived;
 mod device;
+mod dhcp;
 mod group;
 mod local_services;
 mod monitoring;

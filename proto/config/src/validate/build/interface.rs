@@ -8,6 +8,7 @@ use super::authority::each;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::NAME;
+use crate::schema::dhcp::DNS_FORWARDER;
 use crate::schema::interface::{
     ACCEPT_MODE, ADDRESS, ADVERTISEMENT_INTERVAL, ENFORCED_MSS, GATEWAY, GLOBAL_ID, INTERFACE_NAME,
     INTERFACE_TENANT, IP_ADDRESS, MAX_GARP_INTERVAL, MTU, NEIGHBORHOOD, NETWORK_INTERFACE,
@@ -63,6 +64,8 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
         vlan: VlanId(block.get(&VLAN)?),
         enforced_mss: block.get(&ENFORCED_MSS)?,
         mtu: block.get(&MTU)?,
+        dhcp: crate::validate::dhcp::build(block)?,
+        dns_forwarder: block.get(&DNS_FORWARDER)?,
         tenant: block.find(&INTERFACE_TENANT)?,
         host_services: super::host_service::host_services(block)?,
         router_advertisement: super::router_advertisement::settings(block)?,

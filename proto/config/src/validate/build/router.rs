@@ -14,6 +14,7 @@ use crate::schema::condition::{
     PROCESS_NAME, ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS, TRACKED_DEVICE,
     TRACKED_NODE, WEIGHT,
 };
+use crate::schema::dhcp::{DNS, DNS_SERVER};
 use crate::schema::interface::GLOBAL_ID;
 use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
 use crate::schema::peer::{PEER_NAME, ROUTE_PEER};
@@ -61,6 +62,7 @@ pub(super) fn router<'a>(
         maintenance_mode: block.get(&MAINTENANCE_MODE)?,
         session_limits: super::sessions::limits(block)?,
         dns_timeout: super::sessions::dns_timeout(block)?,
+        resolvers: block.within(&DNS).all(&DNS_SERVER)?,
         redundancy_groups: each(block.blocks(&REDUNDANCY_GROUP), group)?,
         service_routes: each(routes, |route| service_route(view, route))?,
         static_routes: each(static_routes, |route| static_route(view, route))?,

@@ -1,0 +1,130 @@
+//! Adds the leases of DHCP clients to a validated configuration.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::{IpNet, Ipv4Net};
+use types::{Giid, InterfaceAddress};
+
+use super::{
+    Address, Delivery, Dhcp, NetworkInterface, NodeInterface, Router, StaticRoute, StaticTarget,
+    Valid,
+};
+
+/// A leased default route yields to those of BGP and OSPF.
+const DISTANCE: u8 = 210;
+
+/// What a DHCP client has obtained.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct LeasedAddress {
+    /// The address and its prefix length.
+    pub address: Ipv4Net,
+    /// A router on that subnet.
+    pub gateway: Option<Ipv4Addr>,
+    /// DNS resolvers.
+    pub resolvers: Vec<Ipv4Addr>,
+}
+
+impl Valid {
+    /// A copy in which the DHCP clients of `router` have their addresses, gateways, default routes
+    /// and resolvers. A lease that overlaps another subnet of its node is left out.
+    #[must_use]
+    pub fn with_leases(&self, router: &str, leases: &BTreeMap<Giid, LeasedAddress>) -> Self {
+        let mut valid = self.clone();
+        for router in valid
+            .routers
+            .iter_mut()
+            .filter(|it| it.name.as_str() == router)
+        {
+            let learns_resolvers = router.resolvers.is_empty();
+            for (giid, lease) in leases {
+                let via = router.add_address(*giid, lease);
+                if via.is_empty() {
+                    continue;
+                }
+                if learns_resolvers {
+                    router
+                        .resolvers
+                        .extend(lease.resolvers.iter().copied().map(IpAddr::V4));
+                }
+                if let Some(gateway) = lease.gateway {
+                    router.add_gateway(gateway, via);
+                }
+            }
+        }
+        valid
+    }
+}
+
+impl Router {
+    /// The network-interfaces of all nodes.
+    pub fn all_interfaces(&self) -> impl Iterator<Item = &NetworkInterface> {
+        self.nodes
+            .iter()
+            .flat_map(|node| &node.device_interfaces)
+            .flat_map(|device| &device.network_interfaces)
+    }
+
+    /// Whether the router has a DHCP server or a DNS forwarder.
+    pub fn needs_dnsmasq(&self) -> bool {
+        self.all_interfaces()
+            .any(|it| it.dns_forwarder || it.dhcp.server().is_some())
+    }
+
+    /// Returns the interfaces that got the address.
+    fn add_address(&mut self, giid: Giid, lease: &LeasedAddress) -> Vec<NodeInterface> {
+        let (net, mut via) = (IpNet::V4(lease.address), Vec::new());
+        for node in &mut self.nodes {
+            let interfaces: Vec<_> = node
+                .device_interfaces
+                .iter_mut()
+                .flat_map(|it| &mut it.network_interfaces)
+                .collect();
+            let mut subnets = interfaces
+                .iter()
+                .flat_map(|it| &it.addresses)
+                .filter_map(|it| it.interface.subnet());
+            if subnets.any(|it| it.contains(&net) || net.contains(&it)) {
+                continue;
+            }
+            for interface in interfaces
+                .into_iter()
+                .filter(|it| it.giid == giid && it.dhcp == Dhcp::Client)
+            {
+                interface.addresses.push(Address {
+                    interface: InterfaceAddress {
+                        ip: net.addr(),
+                        prefix_len: net.prefix_len(),
+                        utility: None,
+                    },
+                    gateway: lease.gateway.map(IpAddr::V4),
+                });
+                via.push(NodeInterface {
+                    node: node.name.clone(),
+                    interface: interface.name.clone(),
+                    giid,
+                });
+            }
+        }
+        via
+    }
+
+    fn add_gateway(&mut self, gateway: Ipv4Addr, via: Vec<NodeInterface>) {
+        for route in &mut self.service_routes {
+            if let Delivery::NextHops(hops) = &mut route.delivery {
+                for hop in hops.iter_mut().filter(|hop| via.contains(&hop.via)) {
+                    hop.gateway_v4.get_or_insert(gateway);
+                }
+            }
+        }
+        self.static_routes.push(StaticRoute {
+            prefix: Ipv4Net::default().into(),
+            distance: DISTANCE,
+            target: StaticTarget::Gateway {
+                gateway: gateway.into(),
+                via,
+            },
+            is_tracked: false,
+        });
+    }
+}

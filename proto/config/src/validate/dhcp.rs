@@ -1,0 +1,169 @@
+//! Validates and builds the DHCP role and the DNS forwarder of each network-interface.
+
+mod options;
+mod server;
+
+use std::net::IpAddr;
+
+use super::address::unusable;
+use super::view::{Interface, Router};
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::problem::Problem;
+use crate::schema::authority::{ACCESS_POLICY, TRANSPORT};
+use crate::schema::dhcp::{
+    DHCP, DHCP_RELAY, DHCP_SERVER, DNS, DNS_FORWARDER, DNS_SERVER, SERVER_ITEMS,
+};
+use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE_ENABLED};
+use crate::schema::interface::{ADDRESS, IP_ADDRESS, SOURCE_NAT};
+use crate::schema::{Item, Leaf};
+use crate::valid::{Dhcp, DhcpRelay};
+
+/// The most entries in a list of servers.
+const MAX_SERVERS: usize = 8;
+
+/// Whether a network-interface has `dhcp v4`.
+pub(super) fn is_client(interface: &Block) -> bool {
+    interface.words(&DHCP).any(|word| word.text == "v4")
+}
+
+/// The enabled servers of a network-interface, each after its address.
+fn servers(interface: &Block) -> impl Iterator<Item = (&Block, &Block)> {
+    let entries = interface.blocks(&ADDRESS).flat_map(|address| {
+        address
+            .blocks(&ADDRESS_HOST_SERVICE)
+            .map(move |entry| (address, entry))
+    });
+    entries.filter(|(_, entry)| {
+        entry.key() == DHCP_SERVER && entry.peek(&HOST_SERVICE_ENABLED) == Some(true)
+    })
+}
+
+pub(super) fn build(interface: &Block) -> Result<Dhcp, Problem> {
+    if is_client(interface) {
+        return Ok(Dhcp::Client);
+    }
+    if let Some((address, entry)) = servers(interface).next() {
+        return Ok(Dhcp::Server(Box::new(server::build(address, entry)?)));
+    }
+    let servers = interface.all(&DHCP_RELAY)?;
+    let address = interface
+        .blocks(&ADDRESS)
+        .find_map(|it| it.peek(&IP_ADDRESS))
+        .filter(|_| !servers.is_empty());
+    Ok(address.map_or(Dhcp::Disabled, |address| {
+        Dhcp::Relay(DhcpRelay { address, servers })
+    }))
+}
+
+pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+    let dns = router.block.within(&DNS);
+    check_remote_servers(router, dns, &DNS_SERVER, findings);
+    let has_resolvers = dns.has(&DNS_SERVER) || router.interfaces().any(|it| is_client(it.block));
+    for interface in router.interfaces() {
+        let block = interface.block;
+        check_role(interface, findings);
+        check_remote_servers(router, block, &DHCP_RELAY, findings);
+        options::check_ipv4(block, &DHCP_RELAY, findings);
+        check_host_services(block, findings);
+        if block.peek(&DNS_FORWARDER) != Some(true) {
+            continue;
+        }
+        if !has_resolvers {
+            findings.warning(block.blame(
+                &DNS_FORWARDER,
+                "the router has no upstream resolver",
+                "add dns server to the router",
+            ));
+        }
+        if is_client(block) || block.peek(&SOURCE_NAT) == Some(true) {
+            findings.warning(block.blame(
+                &DNS_FORWARDER,
+                "on an uplink it is an open resolver",
+                "enable it on internal interfaces only",
+            ));
+        }
+    }
+    server::check(router, findings);
+}
+
+fn check_role(interface: &Interface<'_>, findings: &mut Findings) {
+    let block = interface.block;
+    let has_ipv4 = interface
+        .addresses
+        .iter()
+        .any(|it| it.ip.is_some_and(|ip| ip.is_ipv4()));
+    if is_client(block) && has_ipv4 {
+        findings.error(block.blame(
+            &DHCP,
+            "the interface also has an IPv4 address",
+            "remove one of the two",
+        ));
+    }
+    if block.has(&DHCP_RELAY) && !has_ipv4 {
+        findings.error(block.blame(
+            &DHCP_RELAY,
+            "the interface has no fixed IPv4 address",
+            "add an address",
+        ));
+    }
+    for (_, entry) in servers(block).skip(usize::from(!block.has(&DHCP_RELAY))) {
+        findings.error(entry.complain(
+            "the interface already has a DHCP server or relay",
+            "keep one per network-interface",
+        ));
+    }
+}
+
+fn check_remote_servers(
+    router: &Router<'_>,
+    block: &Block,
+    leaf: &'static Leaf,
+    findings: &mut Findings,
+) {
+    options::check_count(block, leaf, findings);
+    for ip in block
+        .all::<IpAddr>(leaf)
+        .unwrap_or_default()
+        .into_iter()
+        .take(MAX_SERVERS)
+    {
+        let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        if unusable(ip).is_some() || is_link_local || router.interfaces().any(|it| it.owns(ip)) {
+            findings.error(block.blame(
+                leaf,
+                format!("{ip} is not a routable address of another host"),
+                "type the server's address",
+            ));
+        }
+    }
+}
+
+fn check_host_services(interface: &Block, findings: &mut Findings) {
+    for (_, entry) in super::host_service::entries(interface) {
+        let foreign: &[Item] = if entry.key() == DHCP_SERVER {
+            &[Item::Branch(&TRANSPORT), Item::Branch(&ACCESS_POLICY)]
+        } else {
+            SERVER_ITEMS
+        };
+        let is_set = |item: &&Item| match item {
+            Item::Leaf(leaf) => entry.has(leaf),
+            Item::Branch(branch) => entry.block(branch).is_some(),
+        };
+        for item in foreign.iter().filter(is_set) {
+            findings.error(entry.complain(
+                format!("{} does not apply to {}", item.name(), entry.key()),
+                "remove it",
+            ));
+        }
+        if entry.key() == "dns"
+            && entry.peek(&HOST_SERVICE_ENABLED) == Some(true)
+            && interface.peek(&DNS_FORWARDER) == Some(true)
+        {
+            findings.error(entry.complain(
+                "dns-forwarder already answers on port 53",
+                "keep one of the two",
+            ));
+        }
+    }
+}

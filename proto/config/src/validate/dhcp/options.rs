@@ -1,0 +1,154 @@
+//! Validates and encodes the DHCP options of a server, pool or assignment.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::{IpNet, Ipv4Net};
+
+use super::MAX_SERVERS;
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::problem::Problem;
+use crate::schema::Leaf;
+use crate::schema::dhcp::{
+    ADDRESS_OPTIONS, CLIENT_ROUTE, CODE, CUSTOM, DOMAIN_NAME, ENCODED_TYPE, INTERFACE_MTU,
+    ROUTE_DESTINATION, ROUTE_GATEWAY, ROUTERS, VALUE,
+};
+use crate::valid::DhcpOptions;
+
+pub(super) fn build(block: &Block) -> Result<DhcpOptions, Problem> {
+    let mut options = DhcpOptions {
+        domain_name: block.find(&DOMAIN_NAME)?,
+        mtu: block.find(&INTERFACE_MTU)?,
+        ..DhcpOptions::default()
+    };
+    for (code, leaf) in ADDRESS_OPTIONS.iter().filter(|(_, leaf)| block.has(leaf)) {
+        options.servers.insert(*code, block.all(leaf)?);
+    }
+    for route in block.blocks(&CLIENT_ROUTE) {
+        if let IpNet::V4(prefix) = route.get(&ROUTE_DESTINATION)? {
+            options.routes.insert(prefix, route.get(&ROUTE_GATEWAY)?);
+        }
+    }
+    for custom in block.blocks(&CUSTOM) {
+        options.custom.insert(custom.get(&CODE)?, encode(custom)?);
+    }
+    Ok(options)
+}
+
+pub(super) fn check(block: &Block, subnet: Ipv4Net, findings: &mut Findings) {
+    for (_, leaf) in ADDRESS_OPTIONS {
+        check_count(block, leaf, findings);
+        check_ipv4(block, leaf, findings);
+    }
+    check_on_link(block, &ROUTERS, subnet, findings);
+    for route in block.blocks(&CLIENT_ROUTE) {
+        check_on_link(route, &ROUTE_GATEWAY, subnet, findings);
+        if let Some(IpNet::V6(_)) = route.peek(&ROUTE_DESTINATION) {
+            findings.error(route.complain("DHCP carries only IPv4 routes", "type an IPv4 prefix"));
+        }
+    }
+    for custom in block.blocks(&CUSTOM) {
+        if let Some(1 | 3 | 6 | 15 | 26 | 42 | 50..=59 | 61 | 69 | 70 | 82 | 121) =
+            custom.peek::<u8>(&CODE)
+        {
+            findings.error(custom.complain(
+                "the server sets this option itself",
+                "use the option's own setting, if it has one",
+            ));
+        } else if let Err(problem) = encode(custom) {
+            findings.error(problem);
+        }
+    }
+}
+
+pub(super) fn check_count(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+    if block.words(leaf).count() > MAX_SERVERS {
+        findings.error(block.blame(
+            leaf,
+            format!("it has more than {MAX_SERVERS} values"),
+            "remove some",
+        ));
+    }
+}
+
+pub(super) fn check_ipv4(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+    if let Some(ip) = block
+        .all::<IpAddr>(leaf)
+        .unwrap_or_default()
+        .iter()
+        .find(|ip| ip.is_ipv6() || ip.is_unspecified())
+    {
+        findings.error(block.blame(
+            leaf,
+            format!("{ip} is not the IPv4 address of a host"),
+            "type one such as 192.0.2.53",
+        ));
+    }
+}
+
+pub(super) fn check_on_link(
+    block: &Block,
+    leaf: &'static Leaf,
+    subnet: Ipv4Net,
+    findings: &mut Findings,
+) {
+    let is_host = |ip: &IpAddr| matches!(ip, IpAddr::V4(ip) if subnet.network() < *ip && *ip < subnet.broadcast());
+    if let Some(ip) = block
+        .all(leaf)
+        .unwrap_or_default()
+        .iter()
+        .find(|ip| !is_host(ip))
+    {
+        findings.error(block.blame(
+            leaf,
+            format!("{ip} is not a host address of {}", subnet.trunc()),
+            "type an address of that subnet",
+        ));
+    }
+}
+
+fn encode(custom: &Block) -> Result<Vec<u8>, Problem> {
+    let kind: String = custom.peek(&ENCODED_TYPE).unwrap_or_default();
+    let encode_one = |text: &str| {
+        Some(match kind.as_str() {
+            "uint8" => vec![text.parse().ok()?],
+            "uint16" => text.parse::<u16>().ok()?.to_be_bytes().into(),
+            "uint32" => text.parse::<u32>().ok()?.to_be_bytes().into(),
+            "int32" => text.parse::<i32>().ok()?.to_be_bytes().into(),
+            "boolean" => vec![text.parse::<bool>().ok()?.into()],
+            "ipv4-address" => text.parse::<Ipv4Addr>().ok()?.octets().into(),
+            "binary" => hexadecimal(text)?,
+            _ => text.into(),
+        })
+    };
+    let values: Option<Vec<Vec<u8>>> = custom
+        .words(&VALUE)
+        .map(|word| encode_one(&word.text))
+        .collect();
+    let values = values.ok_or_else(|| {
+        custom.blame(
+            &VALUE,
+            format!("a value is not of type {kind}"),
+            "correct it, or the encoded-type",
+        )
+    })?;
+    if kind == "string" && values.len() > 1 {
+        return Err(custom.blame(
+            &VALUE,
+            "an option cannot be an array of strings",
+            "keep one value",
+        ));
+    }
+    Ok(values.concat())
+}
+
+/// Reads bytes such as `01:c0`.
+pub(super) fn hexadecimal(text: &str) -> Option<Vec<u8>> {
+    text.split(':')
+        .map(|byte| {
+            u8::from_str_radix(byte, 16)
+                .ok()
+                .filter(|_| byte.len() == 2 && !byte.starts_with('+'))
+        })
+        .collect()
+}

@@ -1,0 +1,218 @@
+//! Validates and builds the pools and static assignments of DHCP servers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::Ipv4Net;
+
+use super::{options, servers};
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::problem::Problem;
+use crate::schema::dhcp::{
+    ADDRESS_POOL, ASSIGNED_ADDRESS, CLIENT_IDENTIFIER, END_ADDRESS, LINK_LAYER_ADDRESS,
+    MAX_LEASE_TIME, SERVER_NAME, START_ADDRESS, STATIC_ASSIGNMENT,
+};
+use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
+use crate::valid::{DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpServer};
+use crate::validate::view::Router;
+
+/// The most pool addresses of a node. This bounds the lease file.
+const MAX_ADDRESSES: u64 = 65_536;
+/// Limits for one client, so that a reply fits into one packet.
+const MAX_ROUTES: usize = 24;
+const MAX_CUSTOM_BYTES: usize = 400;
+
+pub(super) fn build(address: &Block, entry: &Block) -> Result<DhcpServer, Problem> {
+    let (mut pools, mut assignments) = (Vec::new(), BTreeMap::new());
+    let mut assign = |parent: &Block, inherited: &DhcpOptions| {
+        for block in parent.blocks(&STATIC_ASSIGNMENT) {
+            let assignment = DhcpAssignment {
+                host: host(block)?,
+                options: inherited.overridden_by(&options::build(block)?),
+            };
+            assignments.insert(block.get(&ASSIGNED_ADDRESS)?, assignment);
+        }
+        Ok::<_, Problem>(())
+    };
+    assign(entry, &DhcpOptions::default())?;
+    for pool in entry.blocks(&ADDRESS_POOL) {
+        let options = options::build(pool)?;
+        assign(pool, &options)?;
+        pools.push(DhcpPool {
+            range: pool.get(&START_ADDRESS)?..=pool.get(&END_ADDRESS)?,
+            options,
+        });
+    }
+    Ok(DhcpServer {
+        address: subnet(address, entry)?,
+        lease_seconds: entry.get(&MAX_LEASE_TIME)?,
+        name: entry.find(&SERVER_NAME)?,
+        options: options::build(entry)?,
+        pools,
+        assignments,
+    })
+}
+
+fn subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
+    let net = address
+        .peek(&IP_ADDRESS)
+        .zip(address.peek(&PREFIX_LENGTH))
+        .and_then(|(ip, length)| Ipv4Net::new(ip, length).ok());
+    net.ok_or_else(|| {
+        entry.complain(
+            "a DHCP server needs an IPv4 subnet",
+            "put it below an IPv4 address with a prefix-length",
+        )
+    })
+}
+
+fn host(assignment: &Block) -> Result<DhcpHost, Problem> {
+    match (
+        assignment.peek(&LINK_LAYER_ADDRESS),
+        assignment.peek::<String>(&CLIENT_IDENTIFIER),
+    ) {
+        (Some(mac), None) => Ok(DhcpHost::Mac(mac)),
+        (None, Some(id)) => Ok(DhcpHost::Identifier(
+            options::hexadecimal(&id)
+                .filter(|bytes| bytes.len() > 1)
+                .unwrap_or_else(|| id.into_bytes()),
+        )),
+        _ => Err(assignment.complain(
+            "it must identify one host",
+            "set either link-layer-address or client-identifier",
+        )),
+    }
+}
+
+pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+    let addresses = router.interfaces().flat_map(|it| &it.addresses);
+    let reserved: BTreeSet<IpAddr> = addresses
+        .flat_map(|it| [it.ip, it.utility, it.gateway])
+        .flatten()
+        .collect();
+    for node in &router.nodes {
+        let mut total = 0;
+        for (address, entry) in node.interfaces().flat_map(|it| servers(it.block)) {
+            let Ok(subnet) = subnet(address, entry).map_err(|problem| findings.error(problem))
+            else {
+                continue;
+            };
+            if entry
+                .block(&ADDRESS_POOL)
+                .or(entry.block(&STATIC_ASSIGNMENT))
+                .is_none()
+            {
+                findings.error(entry.complain(
+                    "it has no address to lease",
+                    "add an address-pool or a static-assignment",
+                ));
+            }
+            options::check(entry, subnet, findings);
+            check_assignments(entry, subnet, &reserved, findings);
+            total += check_pools(entry, subnet, &reserved, findings);
+            let is_too_long = |it: DhcpOptions| {
+                it.routes.len() > MAX_ROUTES
+                    || it
+                        .custom
+                        .values()
+                        .map(|value| value.len() + 2)
+                        .sum::<usize>()
+                        > MAX_CUSTOM_BYTES
+            };
+            if build(address, entry)
+                .is_ok_and(|server| server.scopes().any(|(_, it)| is_too_long(it)))
+            {
+                findings.error(entry.complain(format!("a client would get more than {MAX_ROUTES} routes or {MAX_CUSTOM_BYTES} bytes of custom options"), "remove some"));
+            }
+        }
+        if total > MAX_ADDRESSES {
+            findings.error(node.block.complain(
+                format!("its DHCP pools have {total} addresses"),
+                format!("reduce them to {MAX_ADDRESSES}"),
+            ));
+        }
+    }
+}
+
+/// Returns the number of addresses.
+fn check_pools(
+    entry: &Block,
+    subnet: Ipv4Net,
+    reserved: &BTreeSet<IpAddr>,
+    findings: &mut Findings,
+) -> u64 {
+    let mut ranges = BTreeMap::<Ipv4Addr, Ipv4Addr>::new();
+    for pool in entry.blocks(&ADDRESS_POOL) {
+        options::check(pool, subnet, findings);
+        options::check_on_link(pool, &START_ADDRESS, subnet, findings);
+        options::check_on_link(pool, &END_ADDRESS, subnet, findings);
+        let (Some(first), Some(last)) = (
+            pool.peek::<Ipv4Addr>(&START_ADDRESS),
+            pool.peek::<Ipv4Addr>(&END_ADDRESS),
+        ) else {
+            continue;
+        };
+        if last < first {
+            findings.error(pool.blame(
+                &END_ADDRESS,
+                "it is below the start-address",
+                "swap the two",
+            ));
+        } else if let Some(ip) = reserved.range(IpAddr::V4(first)..=IpAddr::V4(last)).next() {
+            findings.error(pool.complain(
+                format!("it contains {ip}, an address of the router or a gateway"),
+                "shorten or split the pool",
+            ));
+        } else if let Some((other, _)) = ranges
+            .range(..=last)
+            .next_back()
+            .filter(|(_, end)| **end >= first)
+        {
+            findings.error(pool.complain(
+                format!("it overlaps address-pool {other}"),
+                "shorten one of the two",
+            ));
+        } else if subnet.contains(&first) && subnet.contains(&last) {
+            ranges.insert(first, last);
+        }
+    }
+    ranges
+        .iter()
+        .map(|(first, last)| u64::from(last.to_bits() - first.to_bits()) + 1)
+        .sum()
+}
+
+fn check_assignments(
+    entry: &Block,
+    subnet: Ipv4Net,
+    reserved: &BTreeSet<IpAddr>,
+    findings: &mut Findings,
+) {
+    let (mut addresses, mut hosts) = (BTreeSet::new(), BTreeMap::new());
+    for block in entry
+        .blocks(&ADDRESS_POOL)
+        .chain([entry])
+        .flat_map(|it| it.blocks(&STATIC_ASSIGNMENT))
+    {
+        options::check(block, subnet, findings);
+        options::check_on_link(block, &ASSIGNED_ADDRESS, subnet, findings);
+        if block
+            .peek::<IpAddr>(&ASSIGNED_ADDRESS)
+            .is_some_and(|ip| reserved.contains(&ip) || !addresses.insert(ip))
+        {
+            findings.error(block.complain(
+                "the router, a gateway or another assignment has this address",
+                "choose a free address",
+            ));
+        }
+        match host(block).map(|host| hosts.insert(host, block.key())) {
+            Ok(None) => {}
+            Ok(Some(other)) => findings.error(block.complain(
+                format!("static-assignment {other} is for the same host"),
+                "keep one of the two",
+            )),
+            Err(problem) => findings.error(problem),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Rules for DHCP and the DNS forwarder, and the effect of a lease.
+
+use std::collections::BTreeMap;
+
+use config::valid::{Delivery, LeasedAddress};
+use types::Giid;
+
+use super::support::Site;
+
+/// A site with a pool, and these lines on both halves of the LAN. `S` stands for the server.
+fn lan(lines: &str) -> Site {
+    let mut site = Site::good();
+    for line in lines
+        .split("; ")
+        .chain(["S address-pool 192.0.2.100 end-address 192.0.2.199"])
+    {
+        let line = line.replace("S ", "address 192.0.2.1 host-service dhcp-server ");
+        for node in ["A", "B"] {
+            site = site.with(&format!(
+                "{node} device-interface lan network-interface lan {line}"
+            ));
+        }
+    }
+    site
+}
+
+#[test]
+fn conflicts_are_refused_with_their_lines() {
+    for (lines, reason) in [
+        (
+            "S address-pool 192.0.2.50 end-address 192.0.2.100",
+            "overlaps",
+        ),
+        (
+            "S address-pool 192.0.2.3 end-address 192.0.2.9",
+            "contains 192.0.2.3",
+        ),
+        (
+            "S address-pool 192.0.2.9 end-address 192.0.2.8",
+            "below the start",
+        ),
+        (
+            "S address-pool 192.0.2.200 end-address 192.0.2.255",
+            "not a host address",
+        ),
+        (
+            "S static-assignment 192.0.2.2 client-identifier a",
+            "has this address",
+        ),
+        (
+            "S static-assignment 192.0.2.9 domain-name a",
+            "identify one host",
+        ),
+        (
+            "S static-assignment 192.0.2.8 client-identifier ab; S static-assignment 192.0.2.9 client-identifier 61:62",
+            "same host",
+        ),
+        ("S router 203.0.113.9", "not a host address"),
+        ("S ntp-server 2001:db8::1", "not the IPv4 address"),
+        ("S custom 51 value 1", "sets this option"),
+        (
+            "S custom 224 value 256; S custom 224 encoded-type uint8",
+            "not of type",
+        ),
+        ("S access-policy lan permission allow", "does not apply"),
+        (
+            "address 192.0.2.1 host-service ssh max-lease-time 60",
+            "does not apply",
+        ),
+        (
+            "dns-forwarder true; host-service dns enabled true",
+            "port 53",
+        ),
+        ("dhcp-relay 203.0.113.10", "server or relay"),
+        ("dhcp v4", "also has an IPv4 address"),
+    ] {
+        let problems = lan(lines).validate().unwrap_err();
+        assert!(
+            problems
+                .iter()
+                .filter(|it| it.is_error())
+                .all(|it| it.reason.contains(reason) && it.at.is_some()),
+            "{lines}: {problems:?}"
+        );
+    }
+    Site::good()
+        .with("R dns server 192.0.2.1")
+        .fails(&[(" dns server", "another host")]);
+}
+
+#[test]
+fn an_assignment_inherits_from_its_pool_and_server() {
+    let valid = lan("S domain-name all; S interface-mtu 1400; S address-pool 192.0.2.100 domain-name pool; S address-pool 192.0.2.100 static-assignment 192.0.2.9 client-identifier a").is_good();
+    let server = valid.routers()[0]
+        .all_interfaces()
+        .find_map(|it| it.dhcp.server())
+        .unwrap();
+    let (_, options) = server.scope([192, 0, 2, 9].into());
+    assert_eq!(
+        (options.domain_name, options.mtu),
+        (Some("pool".into()), Some(1_400))
+    );
+}
+
+#[test]
+fn a_lease_supplies_address_routes_and_resolvers_unless_it_collides() {
+    let mut site = Site::good().instead(
+        "R service-route internet use-learned-routes",
+        "R service-route internet next-hop a wan interface wan",
+    );
+    for node in ["A", "B"] {
+        let wan = format!("{node} device-interface wan network-interface wan");
+        site = site.instead(&format!("{wan} address"), &format!("{wan} dhcp v4"));
+    }
+    let (valid, gateway) = (site.is_good(), [203, 0, 113, 10].into());
+    let with = |address: &str| {
+        let lease = LeasedAddress {
+            address: address.parse().unwrap(),
+            gateway: Some(gateway),
+            resolvers: vec![gateway],
+        };
+        valid.with_leases("pair", &BTreeMap::from([(Giid(2), lease)]))
+    };
+    assert_eq!(with("192.0.2.200/25"), valid);
+    let leased = with("203.0.113.50/24");
+    let router = &leased.routers()[0];
+    assert!(router.all_interfaces().all(|it| it.addresses.len() == 1));
+    assert_eq!(router.resolvers, [gateway]);
+    assert_eq!(router.static_routes[0].prefix.to_string(), "0.0.0.0/0");
+    assert!(
+        matches!(&router.service_routes[0].delivery, Delivery::NextHops(hops) if hops.iter().all(|it| it.gateway_v4 == Some(gateway)))
+    );
+}
