@@ -54,6 +54,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "frr",
         &["types", "wire", "config", "fib", "routing", "runtime"],
     ),
+    ("dhcp", &["types", "wire", "config", "runtime"]),
     ("ops", &["types", "proto", "runtime", "recovery"]),
     ("telemetry", &["types"]),
     ("client", &[]),

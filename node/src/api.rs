@@ -21,11 +21,11 @@ use ops::{
     SwitchOver,
 };
 use proto::ops::{
-    ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
-    FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
-    LineageReply, MaintenanceReply, NeighborsReply, PeersReply, PlatformReply, ProcessorsReply,
-    RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply, SessionsReply, Stat,
-    SwitchoverReply, VersionReply, VrrpReply,
+    ClusterReply, CommitConfigReply, ConfigReply, DhcpReply, DrillReply, DropCandidatesReply,
+    DropsReply, FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply,
+    InterfacesReply, LineageReply, MaintenanceReply, NeighborsReply, PeersReply, PlatformReply,
+    ProcessorsReply, RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply,
+    SessionsReply, Stat, SwitchoverReply, VersionReply, VrrpReply,
 };
 use runtime::Outlet;
 use types::stat::Family;
@@ -35,6 +35,7 @@ use crate::records::Records;
 use crate::status::NodeView;
 use crate::status::alarms::alarm_count;
 use crate::status::cluster::answer_cluster;
+use crate::status::dhcp::answer_dhcp;
 use crate::status::drift::answer_drift;
 use crate::status::explain::answer_explain;
 use crate::status::ha::{answer_ha, await_role_status};
@@ -198,6 +199,10 @@ impl ops::Node for Api {
 
     fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply> {
         Box::pin(drop_candidates(self, names))
+    }
+
+    fn dhcp(&self) -> Answer<'_, DhcpReply> {
+        Box::pin(async { Ok(answer_dhcp(&self.view).await) })
     }
 
     fn neighbors(&self) -> Answer<'_, NeighborsReply> {

@@ -8,6 +8,7 @@
 //! monitoring telemetry         alarms, events, metric history, OpenTelemetry
 //! status                       read-only queries over `NodeView`
 //! redundancy quorum health     role placement, quorum loss, readiness
+//! dhcp                         DHCP and the DNS forwarder
 //! replication routing records  session state, FRR, the journal and metric store
 //! configuration roles peer     running configuration, redundancy groups, peer messages
 //! plan probe process generate  configuration compilers and utilities
@@ -17,6 +18,7 @@ mod api;
 mod args;
 mod bootstrap;
 mod configuration;
+mod dhcp;
 mod doctor;
 mod generate;
 mod health;

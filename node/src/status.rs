@@ -4,6 +4,7 @@
 
 pub(crate) mod alarms;
 pub(crate) mod cluster;
+pub(crate) mod dhcp;
 pub(crate) mod drift;
 pub(crate) mod explain;
 pub(crate) mod ha;
@@ -72,6 +73,7 @@ pub(crate) struct NodeView {
     pub(crate) placements: Vec<watch::Receiver<placement::View>>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
     pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
+    pub(crate) dhcp: crate::dhcp::Dhcp,
     pub(crate) web: ops::web::Web,
     pub(crate) local_services: watch::Receiver<crate::local_services::Status>,
     pub(crate) records: RecordsReader,

@@ -24,6 +24,7 @@
 //!
 //! Each redundancy group has its own heartbeat thread and takeover, timeline and placement tasks.
 
+mod dhcp;
 mod inward;
 mod local;
 mod outward;
@@ -152,6 +153,7 @@ fn start_management(
 struct Parts {
     data_directory: PathBuf,
     frr_directory: PathBuf,
+    dnsmasq_program: PathBuf,
     process: Process,
     site: Site,
     clock: Clock,
@@ -204,6 +206,7 @@ fn start(
     let parts = Parts {
         data_directory: bootstrap.data_directory.clone(),
         frr_directory: bootstrap.frr_directory.clone(),
+        dnsmasq_program: bootstrap.dnsmasq_program.clone(),
         process,
         site,
         clock,

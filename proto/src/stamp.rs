@@ -62,6 +62,7 @@ stamped!(
     LineageReply,
     MaintenanceReply,
     MembersReply,
+    DhcpReply,
     NeighborsReply,
     PeersReply,
     PlatformReply,

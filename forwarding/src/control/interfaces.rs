@@ -18,6 +18,16 @@ use crate::stats::counters::{Counter, InterfaceCounters};
 pub struct InterfacesHandle<'a>(pub(super) &'a Context);
 
 impl InterfacesHandle<'_> {
+    /// The link state of one interface.
+    pub fn link(self, interface: Giid) -> Option<crate::io::device::LinkState> {
+        let live = self.0.live.load();
+        Some(
+            self.0
+                .devices
+                .link_state(&live.topology.by_giid(interface)?.plan),
+        )
+    }
+
     /// The interfaces of the plan in force.
     pub fn list(self) -> Vec<InterfaceStatus> {
         let live = self.0.live.load_full();

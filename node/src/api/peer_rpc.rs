@@ -52,6 +52,7 @@ async fn handle_request(ctx: &Api, question: &[u8], place: &NodeSlot) -> Option<
                 tokio::task::spawn_blocking(move || check_config(&owned.view, &text).err()).await;
             encode(checked.ok()?.map(|objection| objection.to_string()))
         }
+        Request::Leases(update) => encode(ctx.view.dhcp.receive(&update).await),
         Request::Journal(known) => encode(beyond(&known)),
         Request::JournalInWords(known) => encode(
             beyond(&known)

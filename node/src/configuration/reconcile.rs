@@ -64,6 +64,7 @@ pub(crate) struct Reconciler {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
     pub(crate) running: watch::Sender<Running>,
+    pub(crate) leases: watch::Receiver<dhcp::Leases>,
     pub(crate) refused: Option<Refused>,
     pub(crate) shutdown: Shutdown,
 }
@@ -80,10 +81,14 @@ impl Reconciler {
             self.follow(&state, lineage, has_caught_up).await;
             let joining = (!has_caught_up).then(|| self.clock.now() + JOINING);
             let refused = self.refused.as_ref().map(|refused| refused.until);
-            let again = joining.into_iter().chain(refused).min();
-            // Cancel safe: both only wait.
+            let unapplied = self
+                .has_new_leases()
+                .then(|| self.clock.now() + RETRY_INTERVAL);
+            let again = joining.into_iter().chain(refused).chain(unapplied).min();
+            // Cancel safe: all three only wait.
             let changed = tokio::select! {
                 changed = agreed.changed() => changed,
+                Ok(()) = self.leases.changed() => Ok(()),
                 () = self.clock.wait_until(again) => Ok(()),
             };
             if changed.is_err() {
@@ -104,6 +109,7 @@ impl Reconciler {
         }
         self.roles.follow_epochs(state);
         self.take_over(state, has_caught_up).await;
+        self.apply_leases().await;
         let running = self.running.borrow().clone();
         let nodes = self.site.nodes();
         if nodes != self.nodes {
@@ -161,7 +167,27 @@ impl Reconciler {
         }
     }
 
-    async fn apply(&self, next: Running) -> anyhow::Result<()> {
+    fn has_new_leases(&self) -> bool {
+        *self.leases.borrow() != self.running.borrow().leases
+    }
+
+    /// Applies the running revision again if a DHCP client's lease has changed.
+    async fn apply_leases(&self) {
+        let running = self.running.borrow().clone();
+        if self.has_new_leases()
+            && let Err(error) = self.apply(running).await
+        {
+            tracing::error!(error = %format!("{error:#}"), "cannot apply a DHCP lease; retrying");
+        }
+    }
+
+    async fn apply(&self, mut next: Running) -> anyhow::Result<()> {
+        next.leases.clone_from(&self.leases.borrow());
+        next.valid = if next.leases.is_empty() {
+            Arc::clone(&next.committed)
+        } else {
+            Arc::new(next.committed.with_leases(&self.site.router, &next.leases))
+        };
         let revision = next.revision;
         let (router, node) = plan::locate(&next.valid, &self.site.router, &self.site.node)?;
         let (plan, unresolved) = plan::forwarding::compile(

@@ -45,7 +45,11 @@ pub(crate) struct Running {
     /// The survivor's foundation that it was agreed on in; `None` before there was one. Numbers are
     /// compared within one foundation only: two survivors count on from the same.
     pub(crate) foundation: Option<ControlLineage>,
-    /// As actors read it.
+    /// The validated form of `record`.
+    pub(crate) committed: Arc<Valid>,
+    /// The leases of the DHCP clients.
+    pub(crate) leases: dhcp::Leases,
+    /// `committed` with `leases` added; the tasks read this.
     pub(crate) valid: Arc<Valid>,
 }
 
@@ -93,12 +97,16 @@ pub(crate) fn check(state: &ControlState) -> Option<Result<Running, Configuratio
     let record = state.config()?;
     let origin = format!("committed configuration {}", record.revision);
     Some(
-        described(config::load(&record.text), origin).map(|valid| Running {
-            revision: record.revision,
-            record: Arc::new(record.clone()),
-            foundation: foundation(state),
-            valid: Arc::new(valid),
-        }),
+        described(config::load(&record.text), origin)
+            .map(Arc::new)
+            .map(|valid| Running {
+                revision: record.revision,
+                record: Arc::new(record.clone()),
+                foundation: foundation(state),
+                committed: Arc::clone(&valid),
+                leases: dhcp::Leases::new(),
+                valid,
+            }),
     )
 }
 

@@ -39,6 +39,10 @@ impl HealthMonitor {
         if routing.unreachable.len() > NAMED {
             names.push(format!("and {} more", routing.unreachable.len() - NAMED));
         }
+        names.extend(crate::dhcp::missing_default_route(
+            &self.running.borrow(),
+            &self.site,
+        ));
         TrafficFaults {
             nat_exhausted: is_rising(DropReason::NatExhausted),
             table_full: is_rising(DropReason::SessionTableFull),

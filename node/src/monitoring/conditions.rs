@@ -43,6 +43,9 @@ pub(super) fn all(ctx: &NodeView) -> Vec<Condition> {
     found.routing();
     found.peers();
     found.onlookers();
+    for fault in ctx.dhcp.faults() {
+        found.of_node(fault.kind, &fault.subject, fault.message);
+    }
     if ctx.records.kept.borrow().is_dropping {
         found.of_node(
             "metrics-dropped",

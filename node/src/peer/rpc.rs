@@ -31,6 +31,8 @@ pub(crate) enum Request {
     Sessions(bytes::Bytes),
     /// What has happened beyond this? `Vec<`[`Entry`]`>`.
     Journal(VersionVector),
+    /// Changes of DHCP leases: `Option<`[`dhcp::Acknowledgement`]`>`.
+    Leases(dhcp::Update),
 }
 
 /// A versioned request or response.

@@ -77,7 +77,8 @@ pub(super) fn start(
     subsystem.spawn("health", monitor.run(subsystem.shutdown()));
     let survivor = start_quorum_monitor(parts, running.clone(), without_quorum, subsystem);
     start_sync_monitor(parts, subsystem);
-    start_reconciler(parts, (running_sender, &running), subsystem);
+    let dhcp = super::dhcp::start(parts, &running, subsystem);
+    start_reconciler(parts, (running_sender, &running), dhcp.leases(), subsystem);
     let view = NodeView {
         local_services: start_local_services(parts, running.clone(), subsystem)?,
         site: parts.site.clone(),
@@ -96,6 +97,7 @@ pub(super) fn start(
         routing,
         conditions,
         records: parts.records.reader(),
+        dhcp,
         web: ops::web::Web::default(),
         exporter: telemetry::Exporter::default(),
     };
@@ -214,6 +216,7 @@ fn start_devices(
 fn start_reconciler(
     parts: &Parts,
     (sender, running): (watch::Sender<Running>, &watch::Receiver<Running>),
+    leases: watch::Receiver<dhcp::Leases>,
     subsystem: &mut Subsystem,
 ) {
     let copy = running::copy::keep(parts.data_directory.clone(), running.clone());
@@ -230,6 +233,7 @@ fn start_reconciler(
         roles: parts.roles.clone(),
         running: sender,
         refused: None,
+        leases,
         shutdown: subsystem.shutdown(),
     };
     subsystem.spawn("reconcile", follow.run());

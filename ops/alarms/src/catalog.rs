@@ -114,6 +114,30 @@ pub static CATALOG: &[Definition] = &[
         next_step: "See 'tandem show routing convergence' for its last output.",
     },
     Definition {
+        kind: "dnsmasq-down", category: Category::Process, severity: Severity::Critical, seconds: (2, 1),
+        cause: "dnsmasq is missing or keeps failing.",
+        impact: "While this node is active, DHCP or DNS requests get no answer.",
+        next_step: "Install the package dnsmasq-base, or correct dnsmasq-program in node.toml; see 'tandem show dhcp'.",
+    },
+    Definition {
+        kind: "dhcp-lease-file", category: Category::System, severity: Severity::Major, seconds: (5, 1),
+        cause: "The lease file cannot be written, or was missing or damaged at startup.",
+        impact: "This node grants no new dynamic leases.",
+        next_step: "Free space in the data directory. After a lost file, start the other node.",
+    },
+    Definition {
+        kind: "dhcp-pool-exhausted", category: Category::Interface, severity: Severity::Major, seconds: (0, 1),
+        cause: "A DHCP client found no free address in the last two minutes.",
+        impact: "New hosts get no address.",
+        next_step: "Enlarge the pool or shorten max-lease-time. Without the other node, only half of a pool is available.",
+    },
+    Definition {
+        kind: "dhcp-no-lease", category: Category::Interface, severity: Severity::Critical, seconds: (10, 1),
+        cause: "An interface with dhcp v4 has no usable lease.",
+        impact: "It carries no IPv4 traffic.",
+        next_step: "See 'tandem show dhcp' for the reason, and check the provider's equipment.",
+    },
+    Definition {
         kind: "memory", category: Category::System, severity: Severity::Critical, seconds: (5, 5),
         cause: "More than 90 % of a machine's memory is in use; it clears at 80 %.",
         impact: "The kernel may kill the node.",

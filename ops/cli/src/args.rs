@@ -156,6 +156,12 @@ Examples:
   tandem show neighbors --json | jq '.neighbors[].mac'"
     )]
     Neighbors(ShowOptions),
+    /// Show DHCP servers, relay agents, clients and leases.
+    #[command(after_help = "\
+Examples:
+  tandem show dhcp --rows all
+  tandem show dhcp --json | jq '.leases[] | {address, host_name}'")]
+    Dhcp(ShowOptions),
     /// Show the status and quality of paths to Secure Vector Routing peers.
     #[command(after_help = "\
 Examples:
@@ -242,6 +248,7 @@ impl ShowCommand {
             | Self::Routing(RoutingView::Convergence(options))
             | Self::Metrics(MetricsView::Retention(options))
             | Self::Neighbors(options)
+            | Self::Dhcp(options)
             | Self::Peers(options)
             | Self::Platform(options)
             | Self::Processors(options)

@@ -7,11 +7,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use proto::ops::{
-    ShowAlarmsRequest, ShowClusterRequest, ShowConfigHistoryRequest, ShowDropsRequest,
-    ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest,
-    ShowHaRequest, ShowInterfacesRequest, ShowNeighborsRequest, ShowPeersRequest,
-    ShowPlatformRequest, ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowRetentionRequest,
-    ShowRoutingRequest, ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
+    ShowAlarmsRequest, ShowClusterRequest, ShowConfigHistoryRequest, ShowDhcpRequest,
+    ShowDropsRequest, ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest,
+    ShowHaLinksRequest, ShowHaRequest, ShowInterfacesRequest, ShowNeighborsRequest,
+    ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest, ShowRedundancyGroupsRequest,
+    ShowRetentionRequest, ShowRoutingRequest, ShowStatsRequest, ShowVersionRequest,
+    ShowVrrpRequest,
 };
 
 use crate::args::{HaView, RibPart, SessionsArgs, ShowCommand, SystemView, UtilizationView};
@@ -298,6 +299,7 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
         )),
         ShowCommand::Drops(_) => ask!(show_drops, ShowDropsRequest {}),
         ShowCommand::Config(args) => ask!(show_config, requests::config(args)),
+        ShowCommand::Dhcp(_) => ask!(show_dhcp, ShowDhcpRequest {}),
         ShowCommand::Neighbors(_) => ask!(show_neighbors, ShowNeighborsRequest {}),
         ShowCommand::Processors(_) => ask!(show_processors, ShowProcessorsRequest {}),
         ShowCommand::Platform(_) => ask!(show_platform, ShowPlatformRequest {}),

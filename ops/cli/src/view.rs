@@ -4,6 +4,7 @@ mod alarms;
 mod cluster;
 mod commit;
 mod config;
+mod dhcp;
 mod drops;
 mod fib;
 mod ha;

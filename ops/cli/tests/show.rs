@@ -16,7 +16,7 @@ use ops::ApiError;
 use serde_json::Value;
 use tokio::net::UnixListener;
 
-const VIEWS: [&str; 27] = [
+const VIEWS: [&str; 28] = [
     "ha",
     "ha drift",
     "ha explain",
@@ -36,6 +36,7 @@ const VIEWS: [&str; 27] = [
     "routing convergence",
     "drops",
     "config",
+    "dhcp",
     "neighbors",
     "peers",
     "sessions recovery",

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use proto::Stamp;
 use proto::ops::{
-    ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
-    FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
-    LineageReply, MaintenanceReply, NeighborsReply, PeersReply, PlatformReply, ProcessorsReply,
-    RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply, SessionsReply, Stat,
-    SwitchoverReply, VersionReply, VrrpReply,
+    ClusterReply, CommitConfigReply, ConfigReply, DhcpReply, DrillReply, DropCandidatesReply,
+    DropsReply, FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply,
+    InterfacesReply, LineageReply, MaintenanceReply, NeighborsReply, PeersReply, PlatformReply,
+    ProcessorsReply, RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply,
+    SessionsReply, Stat, SwitchoverReply, VersionReply, VrrpReply,
 };
 use types::Revision;
 use types::stat::Family;
@@ -85,6 +85,8 @@ pub trait Node: Send + Sync + 'static {
     fn config(&self, candidate: Option<String>) -> Answer<'_, ConfigReply>;
     /// Resolved neighbours; [`crate::view::neighbors`] makes the reply from records.
     fn neighbors(&self) -> Answer<'_, NeighborsReply>;
+    /// DHCP servers, relay agents, clients and leases.
+    fn dhcp(&self) -> Answer<'_, DhcpReply>;
     /// The paths to peers.
     fn peers(&self) -> Answer<'_, PeersReply>;
     /// Session processors.

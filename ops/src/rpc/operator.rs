@@ -5,18 +5,18 @@ use std::time::Duration;
 use proto::Stamped;
 use proto::ops::operator_server::Operator;
 use proto::ops::{
-    ClusterReply, CommitConfigReply, CommitConfigRequest, ConfigReply, DrillReply, DrillRequest,
-    DropCandidatesReply, DropCandidatesRequest, DropsReply, FibReply, HaDriftReply, HaExplainReply,
-    HaHistoryReply, HaLinksReply, HaReply, InterfacesReply, LineageReply, MaintenanceReply,
-    MaintenanceRequest, NeighborsReply, PeersReply, PlatformReply, ProcessorsReply,
-    RedundancyGroupsReply, RestartRoutingReply, RestartRoutingRequest, RibReply, RoutingReply,
-    SessionsReply, ShowClusterRequest, ShowConfigRequest, ShowDropsRequest, ShowFibRequest,
-    ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest,
-    ShowHaRequest, ShowInterfacesRequest, ShowNeighborsRequest, ShowPeersRequest,
-    ShowPlatformRequest, ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowRibRequest,
-    ShowRoutingRequest, ShowSessionsRequest, ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
-    StatsReply, SurviveClusterRequest, SwitchoverReply, SwitchoverRequest, ThawClusterRequest,
-    VersionReply, VrrpReply,
+    ClusterReply, CommitConfigReply, CommitConfigRequest, ConfigReply, DhcpReply, DrillReply,
+    DrillRequest, DropCandidatesReply, DropCandidatesRequest, DropsReply, FibReply, HaDriftReply,
+    HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply, LineageReply,
+    MaintenanceReply, MaintenanceRequest, NeighborsReply, PeersReply, PlatformReply,
+    ProcessorsReply, RedundancyGroupsReply, RestartRoutingReply, RestartRoutingRequest, RibReply,
+    RoutingReply, SessionsReply, ShowClusterRequest, ShowConfigRequest, ShowDhcpRequest,
+    ShowDropsRequest, ShowFibRequest, ShowHaDriftRequest, ShowHaExplainRequest,
+    ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest, ShowInterfacesRequest,
+    ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest,
+    ShowRedundancyGroupsRequest, ShowRibRequest, ShowRoutingRequest, ShowSessionsRequest,
+    ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest, StatsReply, SurviveClusterRequest,
+    SwitchoverReply, SwitchoverRequest, ThawClusterRequest, VersionReply, VrrpReply,
 };
 use tonic::{Request, Response, Status};
 use types::{MAX_CONFIGURATION_BYTES, Revision};
@@ -162,6 +162,10 @@ impl Operator for Api {
     async fn show_config(&self, request: Request<ShowConfigRequest>) -> Reply<ConfigReply> {
         let candidate = request.into_inner().candidate;
         self.answer(self.node()?.config(candidate)).await
+    }
+
+    async fn show_dhcp(&self, _: Request<ShowDhcpRequest>) -> Reply<DhcpReply> {
+        self.answer(self.node()?.dhcp()).await
     }
 
     async fn show_neighbors(&self, _: Request<ShowNeighborsRequest>) -> Reply<NeighborsReply> {

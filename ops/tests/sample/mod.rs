@@ -2,6 +2,7 @@
 //!
 //! `ops/cli/tests` includes this file too, so that client and server tests use the same data.
 
+mod dhcp;
 mod management;
 mod members;
 mod pages;
@@ -14,11 +15,11 @@ use ops::{
     SwitchOver, view,
 };
 use proto::ops::{
-    ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
-    FailedCheck, FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply,
-    Interface, InterfacesReply, LineageReply, MaintenanceReply, NeighborsReply, PeersReply,
-    PlatformReply, Processor, ProcessorsReply, RedundancyGroupsReply, SessionsReply, Stat,
-    SwitchoverReply, VersionReply, VrrpReply,
+    ClusterReply, CommitConfigReply, ConfigReply, DhcpReply, DrillReply, DropCandidatesReply,
+    DropsReply, FailedCheck, FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply,
+    HaReply, Interface, InterfacesReply, LineageReply, MaintenanceReply, NeighborsReply,
+    PeersReply, PlatformReply, Processor, ProcessorsReply, RedundancyGroupsReply, SessionsReply,
+    Stat, SwitchoverReply, VersionReply, VrrpReply,
 };
 use types::stat::Family;
 use types::{Direction, DropReason, Giid, MacAddr, NeighborRecord, SessionId, Volume};
@@ -325,6 +326,10 @@ impl Node for Sample {
                 ..DropCandidatesReply::default()
             })
         })
+    }
+
+    fn dhcp(&self) -> Answer<'_, DhcpReply> {
+        Box::pin(async { Ok(dhcp::reply()) })
     }
 
     fn neighbors(&self) -> Answer<'_, NeighborsReply> {

@@ -17,7 +17,7 @@ const NAMED: usize = 8;
 
 /// Of `next` in the place of what runs. Nothing for what it leaves alone.
 pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
-    let now = ctx.valid();
+    let now = ctx.running.borrow().committed.clone();
     let Some((old, new)) = now
         .router(&ctx.site.router)
         .zip(next.router(&ctx.site.router))

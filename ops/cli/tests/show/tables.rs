@@ -158,6 +158,11 @@ async fn utilization_ends_with_the_average() {
 }
 
 #[tokio::test]
+async fn dhcp_lists_interfaces_clients_and_leases() {
+    assert_page("dhcp", "dhcp").await;
+}
+
+#[tokio::test]
 async fn platform_shows_the_machine_and_what_is_made_of_it() {
     assert_page("platform", "platform").await;
 }

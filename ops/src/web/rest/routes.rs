@@ -102,6 +102,7 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     post("/config/drop-candidates", "DropCandidates"),
     route(Method::GET, "/sessions", "ShowSessions", RouteKind::Pages("sessions")),
     get("/interfaces", "ShowInterfaces"),
+    get("/dhcp", "ShowDhcp"),
     get("/neighbors", "ShowNeighbors"),
     get("/peers", "ShowPeers"),
     get("/routing", "ShowRouting"),

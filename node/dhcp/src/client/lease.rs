@@ -1,0 +1,115 @@
+//! The DHCP client's lease, and the checks on a server's offer.
+
+use std::net::Ipv4Addr;
+
+use config::valid::LeasedAddress;
+use ipnet::Ipv4Net;
+use serde::{Deserialize, Serialize};
+use types::MacAddr;
+use wire::dhcp::{Message, option};
+
+const MAX_RESOLVERS: usize = 4;
+const MIN_SECONDS: u32 = 10;
+
+/// A lease obtained from a server.
+#[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+pub struct Lease {
+    /// The address and its prefix length.
+    pub address: Ipv4Net,
+    /// The default router.
+    pub gateway: Option<Ipv4Addr>,
+    /// DNS resolvers.
+    pub resolvers: Vec<Ipv4Addr>,
+    /// The server identifier.
+    pub server: Ipv4Addr,
+    /// The server or relay agent that sent the lease; renewals go there.
+    pub(super) next_hop: MacAddr,
+    pub(super) renews_ms: u64,
+    pub(super) rebinds_ms: u64,
+    /// The end of the lease, in Unix time.
+    pub expires_ms: u64,
+}
+
+/// Why an offered lease is unusable.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("the offer has no valid {0}")]
+    Missing(&'static str),
+    #[error("{0} is not a usable host address")]
+    Address(Ipv4Net),
+    #[error("gateway {0} is not a neighbour of {1}")]
+    Gateway(Ipv4Addr, Ipv4Net),
+    #[error("{0} overlaps {1} of another interface")]
+    Overlap(Ipv4Net, Ipv4Net),
+}
+
+impl Lease {
+    /// Reads an offer or acknowledgement for a request that was sent at `sent_ms`.
+    pub(super) fn read(reply: &Message, next_hop: MacAddr, sent_ms: u64) -> Result<Self, Refusal> {
+        let address = reply
+            .address(option::SUBNET_MASK)
+            .and_then(|mask| Ipv4Net::with_netmask(reply.yiaddr, mask).ok());
+        let address = address
+            .filter(|it| it.prefix_len() >= 8)
+            .ok_or(Refusal::Missing("subnet mask"))?;
+        let is_host = |ip: Ipv4Addr| {
+            let is_edge =
+                address.prefix_len() < 31 && [address.network(), address.broadcast()].contains(&ip);
+            is_unicast(ip) && address.contains(&ip) && !is_edge
+        };
+        if !is_host(address.addr()) {
+            return Err(Refusal::Address(address));
+        }
+        let gateway = reply
+            .address(option::ROUTER)
+            .filter(|it| !it.is_unspecified());
+        if let Some(gateway) = gateway.filter(|it| !is_host(*it) || *it == address.addr()) {
+            return Err(Refusal::Gateway(gateway, address));
+        }
+        let seconds = reply
+            .number(option::LEASE_TIME)
+            .filter(|it| *it >= MIN_SECONDS)
+            .ok_or(Refusal::Missing("lease time"))?;
+        let timer = |code, limit| reply.number(code).filter(|it| (1..limit).contains(it));
+        let rebinds = timer(option::REBINDING_TIME, seconds).unwrap_or(seconds - seconds / 8);
+        let renews = timer(option::RENEWAL_TIME, rebinds).unwrap_or(rebinds.min(seconds / 2));
+        let after = |seconds| sent_ms + u64::from(seconds) * 1_000;
+        Ok(Self {
+            address,
+            gateway,
+            resolvers: reply
+                .addresses(option::DOMAIN_SERVER)
+                .filter(|it| is_unicast(*it))
+                .take(MAX_RESOLVERS)
+                .collect(),
+            server: reply
+                .address(option::SERVER_ID)
+                .ok_or(Refusal::Missing("server identifier"))?,
+            next_hop,
+            renews_ms: after(renews),
+            rebinds_ms: after(rebinds),
+            expires_ms: after(seconds),
+        })
+    }
+
+    /// Refuses a lease that overlaps one of `subnets`.
+    pub(crate) fn check(&self, subnets: &[Ipv4Net]) -> Result<(), Refusal> {
+        let overlap = subnets
+            .iter()
+            .find(|it| it.contains(&self.address) || self.address.contains(*it));
+        overlap.map_or(Ok(()), |it| Err(Refusal::Overlap(self.address, it.trunc())))
+    }
+
+    /// The part that enters the running configuration. A renewal does not change it.
+    pub(crate) fn settings(&self) -> LeasedAddress {
+        LeasedAddress {
+            address: self.address,
+            gateway: self.gateway,
+            resolvers: self.resolvers.clone(),
+        }
+    }
+}
+
+fn is_unicast(ip: Ipv4Addr) -> bool {
+    matches!(ip.octets(), [1..224, ..]) && !ip.is_loopback() && !ip.is_link_local()
+}

@@ -1,0 +1,85 @@
+//! A DHCP message with its Ethernet and IP addresses.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+
+use types::MacAddr;
+use wire::dhcp::{CLIENT_PORT, Kind, Message, SERVER_PORT};
+use wire::{Frame, Payload};
+
+pub(crate) const BROADCAST: (MacAddr, Ipv4Addr) = (MacAddr::BROADCAST, Ipv4Addr::BROADCAST);
+
+/// A received message.
+pub(crate) struct Incoming {
+    pub(crate) src_mac: MacAddr,
+    pub(crate) src: Ipv4Addr,
+    pub(crate) dst_port: u16,
+    pub(crate) message: Message,
+}
+
+impl Incoming {
+    pub(crate) fn parse(frame: &[u8]) -> Option<Self> {
+        let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
+            return None;
+        };
+        let Payload::Udp {
+            dst_port,
+            payload_len,
+            ..
+        } = ip.payload
+        else {
+            return None;
+        };
+        let payload = frame
+            .get(ip.layout.l4 + wire::udp::HEADER_LEN..)?
+            .get(..payload_len.into())?;
+        let IpAddr::V4(src) = ip.src else { return None };
+        let message = Message::parse(payload)?;
+        let is_host = message.chaddr != MacAddr::ZERO && !message.chaddr.is_group();
+        is_host.then_some(Self {
+            src_mac: ip.src_mac,
+            src,
+            dst_port,
+            message,
+        })
+    }
+}
+
+/// A message to send.
+#[derive(Debug)]
+pub(crate) struct Outgoing {
+    pub(crate) src: SocketAddrV4,
+    pub(crate) dst: (MacAddr, Ipv4Addr),
+    pub(crate) message: Message,
+}
+
+impl Outgoing {
+    /// Addresses a reply as RFC 2131 §4.1 requires.
+    pub(crate) fn to_client(src: Ipv4Addr, message: Message) -> Self {
+        let dst = if message.kind() == Some(Kind::NAK) {
+            BROADCAST
+        } else if !message.ciaddr.is_unspecified() {
+            (message.chaddr, message.ciaddr)
+        } else if message.broadcast || message.yiaddr.is_unspecified() {
+            BROADCAST
+        } else {
+            (message.chaddr, message.yiaddr)
+        };
+        Self {
+            src: SocketAddrV4::new(src, SERVER_PORT),
+            dst,
+            message,
+        }
+    }
+
+    pub(crate) fn frame(&self, src_mac: MacAddr) -> Option<Vec<u8>> {
+        let port = if self.message.is_reply {
+            CLIENT_PORT
+        } else {
+            SERVER_PORT
+        };
+        let dst = (self.dst.0, SocketAddrV4::new(self.dst.1, port));
+        let mut frame = Vec::new();
+        wire::build::udp_v4(&mut frame, (src_mac, self.src), dst, &self.message.encode())?;
+        Some(frame)
+    }
+}

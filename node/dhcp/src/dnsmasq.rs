@@ -1,0 +1,8 @@
+//! Runs dnsmasq: one process for DHCP and one for DNS, each in its own namespaces.
+
+pub(crate) mod dhcp;
+pub(crate) mod dns;
+mod namespace;
+mod supervisor;
+
+pub(crate) use supervisor::Supervisor;

@@ -1,0 +1,133 @@
+//! Extracts one node's DHCP and DNS settings from the running configuration.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use config::valid::{Dhcp, DhcpRelay, DhcpServer, NetworkInterface, Node, Router};
+use ipnet::{IpNet, Ipv4Net};
+use types::{Giid, Name};
+use wire::dhcp::option;
+
+use crate::table::Share;
+
+/// One node's DHCP and DNS settings.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Plan {
+    /// DHCP servers, with their default options filled in.
+    pub servers: BTreeMap<Giid, DhcpServer>,
+    /// Relay agents.
+    pub relays: BTreeMap<Giid, DhcpRelay>,
+    /// The client identifier of each DHCP client.
+    pub clients: BTreeMap<Giid, Vec<u8>>,
+    /// The addresses of each interface with a DNS forwarder.
+    pub forwarders: BTreeMap<Giid, Vec<IpAddr>>,
+    /// Upstream resolvers.
+    pub resolvers: Vec<IpAddr>,
+    pub(crate) share: Share,
+    /// Whether either node has a server or a client.
+    pub(crate) has_leases: bool,
+    /// The subnets that either node serves.
+    pub(crate) served: Vec<Ipv4Net>,
+    /// The configured IPv4 subnets.
+    pub(crate) subnets: Vec<Ipv4Net>,
+    names: BTreeMap<Giid, Name>,
+}
+
+impl Plan {
+    /// The plan of `node`.
+    pub fn new(router: &Router, node: &Node) -> Self {
+        let mut plan = Self {
+            resolvers: router.resolvers.clone(),
+            share: match router.nodes.iter().find(|other| other.name != node.name) {
+                None => Share::All,
+                Some(other) if node.name < other.name => Share::Even,
+                Some(_) => Share::Odd,
+            },
+            has_leases: router
+                .all_interfaces()
+                .any(|it| matches!(it.dhcp, Dhcp::Client | Dhcp::Server(_))),
+            served: router
+                .all_interfaces()
+                .filter_map(|it| Some(it.dhcp.server()?.address))
+                .collect(),
+            ..Self::default()
+        };
+        for device in &node.device_interfaces {
+            for interface in &device.network_interfaces {
+                plan.add(interface);
+                if interface.dhcp == Dhcp::Client {
+                    // Both nodes must send the same identifier, even from different MAC addresses.
+                    let id = match device.virtual_mac_v4() {
+                        Some(mac) => [&[1][..], &mac.0].concat(),
+                        None => format!("\0{}-{}", router.name, interface.giid.0).into_bytes(),
+                    };
+                    plan.clients.insert(interface.giid, id);
+                }
+            }
+        }
+        plan
+    }
+
+    fn add(&mut self, interface: &NetworkInterface) {
+        let giid = interface.giid;
+        let addresses = interface.addresses.iter().map(|it| it.interface);
+        self.names.insert(giid, interface.name.clone());
+        if interface.dns_forwarder {
+            let is_global =
+                |ip: &IpAddr| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+            self.forwarders.insert(
+                giid,
+                addresses
+                    .clone()
+                    .map(|it| it.ip)
+                    .filter(is_global)
+                    .collect(),
+            );
+        }
+        match &interface.dhcp {
+            Dhcp::Client => return,
+            Dhcp::Disabled => {}
+            Dhcp::Relay(relay) => {
+                self.relays.insert(giid, relay.clone());
+            }
+            Dhcp::Server(server) => {
+                let mut server = DhcpServer::clone(server);
+                let own = vec![server.address.addr()];
+                let upstream = self.resolvers.iter().filter_map(|ip| match ip {
+                    IpAddr::V4(ip) => Some(*ip),
+                    IpAddr::V6(_) => None,
+                });
+                let resolvers = if interface.dns_forwarder {
+                    own.clone()
+                } else {
+                    upstream.collect()
+                };
+                server
+                    .options
+                    .servers
+                    .entry(option::DOMAIN_SERVER)
+                    .or_insert(resolvers);
+                server.options.servers.entry(option::ROUTER).or_insert(own);
+                self.servers.insert(giid, server);
+            }
+        }
+        self.subnets
+            .extend(addresses.filter_map(|it| match it.subnet()? {
+                IpNet::V4(subnet) => Some(subnet),
+                IpNet::V6(_) => None,
+            }));
+    }
+
+    /// The name of one of this node's interfaces.
+    pub fn name(&self, interface: Giid) -> String {
+        self.names
+            .get(&interface)
+            .map(Name::to_string)
+            .unwrap_or_default()
+    }
+
+    /// All addresses on which the DNS forwarder answers.
+    pub fn dns_addresses(&self) -> BTreeSet<IpAddr> {
+        self.forwarders.values().flatten().copied().collect()
+    }
+}

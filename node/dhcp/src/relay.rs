@@ -1,0 +1,76 @@
+//! The relay agent (RFC 1542 §4). It has no state, so a failover copies nothing.
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use config::valid::DhcpRelay;
+use types::MacAddr;
+use wire::dhcp::{Message, SERVER_PORT};
+
+use crate::datagram::Outgoing;
+
+const MAX_HOPS: u8 = 16;
+
+/// A copy of `request` for each server, to be routed. Requests of other agents are not relayed,
+/// because a host could name any subnet in `giaddr`.
+pub(crate) fn to_servers(relay: &DhcpRelay, request: &Message) -> Vec<Outgoing> {
+    if request.hops > MAX_HOPS || !request.giaddr.is_unspecified() {
+        return Vec::new();
+    }
+    let copy = |server: &Ipv4Addr| Outgoing {
+        src: SocketAddrV4::new(relay.address, SERVER_PORT),
+        dst: (MacAddr::ZERO, *server),
+        message: Message {
+            hops: request.hops + 1,
+            giaddr: relay.address,
+            ..request.clone()
+        },
+    };
+    relay.servers.iter().map(copy).collect()
+}
+
+/// Passes a reply on, if one of the relay's servers sent it to this agent.
+pub(crate) fn to_client(relay: &DhcpRelay, src: Ipv4Addr, reply: &Message) -> Option<Outgoing> {
+    (reply.giaddr == relay.address && relay.servers.contains(&src))
+        .then(|| Outgoing::to_client(relay.address, reply.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::dhcp::Kind;
+
+    use super::*;
+
+    #[test]
+    fn only_direct_requests_and_replies_of_known_servers_pass() {
+        let [address, one, two, other] = [1, 2, 3, 4].map(|last| Ipv4Addr::new(192, 0, 2, last));
+        let relay = DhcpRelay {
+            address,
+            servers: vec![one, two],
+        };
+        let request = Message::new(Kind::DISCOVER, 1, MacAddr([2; 6]));
+        let sent = to_servers(&relay, &request);
+        assert_eq!(
+            sent.iter()
+                .map(|it| (it.dst.1, it.message.giaddr))
+                .collect::<Vec<_>>(),
+            [(one, address), (two, address)]
+        );
+        assert!(to_servers(&relay, &sent[0].message).is_empty());
+        assert!(
+            to_servers(
+                &relay,
+                &Message {
+                    hops: 255,
+                    ..request
+                }
+            )
+            .is_empty()
+        );
+        let reply = Message {
+            giaddr: address,
+            ..Message::new(Kind::OFFER, 1, MacAddr([2; 6]))
+        };
+        assert!(to_client(&relay, two, &reply).is_some());
+        assert!(to_client(&relay, other, &reply).is_none());
+    }
+}

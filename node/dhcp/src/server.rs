@@ -1,0 +1,205 @@
+//! Decides which address a client gets (RFC 2131 §4.3).
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use config::valid::{DhcpHost, DhcpServer};
+use wire::dhcp::{Kind, Message, option};
+
+use crate::table::{Availability, Host, Table};
+
+/// How long an offered address is kept from other clients, while there are others to offer.
+const OFFER_MS: u64 = 10_000;
+
+/// The result of a client's message.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Decision {
+    Offer(Ipv4Addr),
+    /// The table has the lease, and must be committed before the reply is sent.
+    Ack(Ipv4Addr),
+    Inform(Ipv4Addr),
+    Nak,
+    /// The table has a release or decline, which needs no reply.
+    Recorded,
+    Exhausted,
+    Ignore,
+}
+
+/// Recent offers, each with its client and time. They only avoid needless refusals.
+pub(crate) type Offers = BTreeMap<Ipv4Addr, (Vec<u8>, u64)>;
+
+/// A client's message to one server.
+pub(crate) struct Request<'a> {
+    server: &'a DhcpServer,
+    message: &'a Message,
+    host: Host,
+    /// The client's static address, unless another host still has a lease on it.
+    fixed: Option<Ipv4Addr>,
+    now_ms: u64,
+}
+
+impl<'a> Request<'a> {
+    /// Returns `None` for a relayed message, one for another server, or an overlong identifier.
+    pub(crate) fn new(
+        server: &'a DhcpServer,
+        message: &'a Message,
+        table: &Table,
+        now_ms: u64,
+    ) -> Option<Self> {
+        let id = message.get(option::CLIENT_ID).filter(|id| !id.is_empty());
+        let mut host = Host {
+            id: id.map_or_else(|| [&[1][..], &message.chaddr.0].concat(), Vec::from),
+            mac: message.chaddr,
+            name: message
+                .get(option::HOST_NAME)
+                .and_then(label)
+                .unwrap_or_default(),
+        };
+        let is_for_another = message
+            .address(option::SERVER_ID)
+            .is_some_and(|id| id != server.address.addr());
+        if is_for_another || !message.giaddr.is_unspecified() || host.id.len() > u8::MAX.into() {
+            return None;
+        }
+        let mut fixed = None;
+        if let Some((address, assignment)) = server
+            .assignments
+            .iter()
+            .find(|(_, it)| matches(&it.host, &host))
+        {
+            let holder = table.get(*address).filter(|it| it.is_live(now_ms));
+            if holder.is_none_or(|it| matches(&assignment.host, &it.host)) {
+                fixed = Some(*address);
+                // A boot loader and its operating system share a MAC address but not an identifier.
+                host.id = holder.map_or(host.id, |it| it.host.id.clone());
+            }
+        }
+        Some(Self {
+            server,
+            message,
+            host,
+            fixed,
+            now_ms,
+        })
+    }
+
+    /// The assignment that the peer must make before [`Request::decide`] can grant this request.
+    pub(crate) fn claim(self, table: &Table) -> Option<(Ipv4Addr, Host)> {
+        let is_request = self.message.kind() == Some(Kind::REQUEST);
+        let address = self.address();
+        (is_request
+            && table.is_synchronized
+            && self.availability(table, address) == Availability::Unknown)
+            .then_some((address, self.host))
+    }
+
+    pub(crate) fn decide(&self, table: &mut Table, offers: &mut Offers) -> Decision {
+        let address = self.address();
+        let is_on_link = self.server.address.contains(&address);
+        let is_holder = is_on_link
+            && table
+                .get(address)
+                .is_some_and(|it| it.host.id == self.host.id);
+        match self.message.kind() {
+            Some(Kind::DISCOVER) => {
+                offers.retain(|_, (id, at_ms)| {
+                    *id != self.host.id && self.now_ms.abs_diff(*at_ms) < OFFER_MS
+                });
+                let Some(address) = self.fixed.or_else(|| self.choose(table, offers)) else {
+                    return Decision::Exhausted;
+                };
+                offers.insert(address, (self.host.id.clone(), self.now_ms));
+                Decision::Offer(address)
+            }
+            Some(Kind::REQUEST) => match self.availability(table, address) {
+                Availability::Assigned | Availability::Free => {
+                    let expires_ms = self.now_ms + u64::from(self.server.lease_seconds) * 1_000;
+                    table.grant(address, &self.host, self.now_ms, expires_ms);
+                    Decision::Ack(address)
+                }
+                // The peer may have granted this lease, so the client keeps it until it expires.
+                Availability::Unknown if !self.message.ciaddr.is_unspecified() => Decision::Ignore,
+                Availability::Unknown | Availability::Taken => Decision::Nak,
+            },
+            Some(Kind::RELEASE) if is_holder => {
+                table.release(address);
+                Decision::Recorded
+            }
+            Some(Kind::DECLINE) if is_holder => {
+                table.decline(address);
+                Decision::Recorded
+            }
+            Some(Kind::INFORM) if is_on_link => Decision::Inform(address),
+            Some(_) | None => Decision::Ignore,
+        }
+    }
+
+    fn address(&self) -> Ipv4Addr {
+        self.message
+            .address(option::REQUESTED_ADDRESS)
+            .unwrap_or(self.message.ciaddr)
+    }
+
+    fn availability(&self, table: &Table, address: Ipv4Addr) -> Availability {
+        match self.fixed {
+            Some(fixed) if fixed == address => Availability::Assigned,
+            None if self.server.is_dynamic(address) => {
+                table.availability(address, &self.host.id, self.now_ms)
+            }
+            Some(_) | None => Availability::Taken,
+        }
+    }
+
+    /// Prefers the client's last address, the requested one, an unused one, and then the one that
+    /// expired first.
+    fn choose(&self, table: &Table, offers: &Offers) -> Option<Ipv4Addr> {
+        let is_usable = |address: &Ipv4Addr| match self.availability(table, *address) {
+            Availability::Assigned | Availability::Free => true,
+            Availability::Unknown => table.is_synchronized && !table.is_incomplete(self.now_ms),
+            Availability::Taken => false,
+        };
+        let known = || table.in_subnet(self.server.address);
+        let own = known().filter(|(address, it)| {
+            it.host.id == self.host.id && !it.is_declined && is_usable(address)
+        });
+        if let Some((address, _)) = own.max_by_key(|(_, it)| it.expires_ms()) {
+            return Some(address);
+        }
+        let all = || self.server.pools.iter().flat_map(|pool| pool.range.clone());
+        let unused = all().filter(|it| table.get(*it).is_none());
+        let mut preferred = std::iter::once(self.address()).chain(unused);
+        preferred
+            .find(|it| !offers.contains_key(it) && is_usable(it))
+            .or_else(|| {
+                let age = |it: &Ipv4Addr| {
+                    (
+                        offers.get(it).map(|(_, at_ms)| *at_ms),
+                        table.get(*it).map(crate::table::Binding::expires_ms),
+                    )
+                };
+                all().filter(is_usable).min_by_key(age)
+            })
+    }
+}
+
+fn matches(configured: &DhcpHost, host: &Host) -> bool {
+    match configured {
+        DhcpHost::Mac(mac) => *mac == host.mac,
+        // Some clients put type 0 before a textual identifier.
+        DhcpHost::Identifier(id) => *id == host.id || host.id.strip_prefix(&[0]) == Some(id),
+    }
+}
+
+/// The first label of a client's name, if it is safe to print and to publish in DNS.
+fn label(name: &[u8]) -> Option<String> {
+    let label = name.split(|byte| matches!(byte, b'.' | 0)).next()?;
+    let is_valid = label.len() < 64
+        && label.first()?.is_ascii_alphanumeric()
+        && label
+            .iter()
+            .all(|it| it.is_ascii_alphanumeric() || *it == b'-');
+    is_valid.then(|| String::from_utf8_lossy(label).to_ascii_lowercase())
+}

@@ -1,0 +1,235 @@
+//! Starts the tasks of the services, and dispatches frames to them.
+
+mod clients;
+mod context;
+mod forwarder;
+mod servers;
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use config::valid::LeasedAddress;
+use runtime::mailbox::{Outlet, mailbox};
+use runtime::{Clock, Subsystem};
+use tokio::sync::watch;
+use types::{DropReason, Giid, MacAddr};
+use wire::dhcp::{CLIENT_PORT, SERVER_PORT};
+
+use self::context::Context;
+use crate::datagram::Incoming;
+use crate::network::{Network, Task};
+use crate::plan::Plan;
+use crate::status::{self, Fault, Granted, Status};
+use crate::store::Store;
+use crate::table::{Acknowledgement, Durable, GRACE_MS, Share, Table, Update};
+use crate::{file, relay};
+
+/// Messages that may wait for the server or the clients. Further ones are dropped as `queue-full`.
+const QUEUE_LEN: usize = 1_024;
+
+/// The current leases of the DHCP clients.
+pub type Leases = BTreeMap<Giid, LeasedAddress>;
+
+/// Settings that do not change while the node runs.
+pub struct Settings {
+    /// The dnsmasq executable.
+    pub program: PathBuf,
+    /// The lease file.
+    pub file: PathBuf,
+    /// Whether the router is new, so that a missing file means that there are no leases.
+    pub is_new: bool,
+}
+
+/// Access to the running services.
+pub struct Handle<N> {
+    context: Arc<Context<N>>,
+    servers: Outlet<(Giid, Incoming)>,
+    clients: Outlet<(Giid, Incoming)>,
+    leases: watch::Receiver<Leases>,
+}
+
+/// Loads the lease file and starts the services, which follow `plan`.
+pub fn start<N: Network>(
+    settings: Settings,
+    plan: watch::Receiver<Arc<Plan>>,
+    network: N,
+    clock: Clock,
+    subsystem: &mut Subsystem,
+) -> Handle<N> {
+    let table = load(&settings, &plan.borrow(), clock.unix_millis());
+    let context = Arc::new(Context {
+        network: Arc::new(network),
+        plan,
+        clock,
+        store: Store::new(settings.file, table),
+        program: settings.program,
+        status: watch::Sender::default(),
+    });
+    let ((servers, requests), (clients, replies)) = (mailbox(QUEUE_LEN), mailbox(QUEUE_LEN));
+    let (publisher, leases) = watch::channel(Leases::new());
+    let tasks: [(_, Task); 4] = [
+        (
+            "dhcp server",
+            Box::pin(servers::run(Arc::clone(&context), requests)),
+        ),
+        (
+            "dhcp client",
+            Box::pin(clients::run(Arc::clone(&context), replies, publisher)),
+        ),
+        ("dhcp leases", Box::pin(replicate(Arc::clone(&context)))),
+        (
+            "dns forwarder",
+            Box::pin(forwarder::run(Arc::clone(&context))),
+        ),
+    ];
+    for (name, task) in tasks {
+        let mut shutdown = subsystem.shutdown();
+        subsystem.spawn(name, async move {
+            // Cancel safe: the effect is that of a crash, which the lease file survives.
+            tokio::select! {
+                () = task => {}
+                () = shutdown.requested() => {}
+            }
+        });
+    }
+    Handle {
+        context,
+        servers,
+        clients,
+        leases,
+    }
+}
+
+fn load(settings: &Settings, plan: &Plan, now_ms: u64) -> Table {
+    let mut table = match std::fs::read(&settings.file).and_then(|bytes| file::decode(&bytes)) {
+        Ok(durable) => Table::new(durable, rand::random()),
+        Err(error) => {
+            let mut table = Table::new(Durable::default(), rand::random());
+            let is_expected = settings.is_new && error.kind() == ErrorKind::NotFound;
+            if let Some(seconds) = plan
+                .servers
+                .values()
+                .map(|it| it.lease_seconds)
+                .max()
+                .filter(|_| !is_expected)
+            {
+                tracing::warn!(%error, file = %settings.file.display(), "cannot read the DHCP leases");
+                table.mark_incomplete(now_ms + u64::from(seconds) * 1_000 + GRACE_MS);
+            }
+            table
+        }
+    };
+    table.set_share(plan.share);
+    table
+}
+
+/// Sends changes to the peer once a second. Empty updates detect a peer that has restarted.
+async fn replicate<N: Network>(context: Arc<Context<N>>) {
+    loop {
+        let (plan, now_ms) = (context.plan(), context.clock.unix_millis());
+        let mut table = context.store.table.lock().await;
+        table.set_share(plan.share);
+        table.prune(|ip| plan.served.iter().any(|it| it.contains(&ip)), now_ms);
+        drop(table);
+        let replicates = plan.has_leases && plan.share != Share::All;
+        if replicates {
+            context.store.push(&*context.network, Vec::new()).await;
+        }
+        context.store.save().await;
+        let table = context.store.table.lock().await;
+        context.status.send_modify(|status| {
+            status.is_synchronized = replicates.then_some(table.is_synchronized);
+            status.is_incomplete = table.is_incomplete(now_ms);
+        });
+        drop(table);
+        context.tick(&plan).await;
+    }
+}
+
+impl<N: Network> Handle<N> {
+    /// Takes a frame for UDP port 67 or 68 that arrived on `interface`.
+    pub fn deliver(&self, interface: Giid, frame: &[u8]) {
+        let (context, plan) = (&self.context, self.context.plan());
+        let Some(incoming) = Incoming::parse(frame) else {
+            return context.network.count_drop(DropReason::Malformed);
+        };
+        context.count(interface, |it| it.received += 1);
+        let queue = match (incoming.dst_port, incoming.message.is_reply) {
+            (CLIENT_PORT, true) => &self.clients,
+            (SERVER_PORT, false) if plan.servers.contains_key(&interface) => &self.servers,
+            (SERVER_PORT, _) if self.relay(&plan, interface, &incoming) => return,
+            _ => return context.count(interface, |it| it.ignored += 1),
+        };
+        if queue.offer((interface, incoming)).is_err() {
+            context.network.count_drop(DropReason::QueueFull);
+        }
+    }
+
+    /// Returns whether the message was passed on.
+    fn relay(&self, plan: &Plan, interface: Giid, incoming: &Incoming) -> bool {
+        let network = &self.context.network;
+        if incoming.message.is_reply {
+            let found = plan.relays.iter().find_map(|(giid, it)| {
+                Some((
+                    *giid,
+                    relay::to_client(it, incoming.src, &incoming.message)?,
+                ))
+            });
+            return found
+                .inspect(|(giid, reply)| self.context.send(*giid, reply))
+                .is_some();
+        }
+        let requests = plan
+            .relays
+            .get(&interface)
+            .map(|it| relay::to_servers(it, &incoming.message))
+            .unwrap_or_default();
+        for frame in requests.iter().filter_map(|it| it.frame(MacAddr::TWIN)) {
+            network.route(&frame);
+        }
+        !requests.is_empty()
+    }
+
+    /// Merges and saves an update from the peer.
+    pub async fn receive(&self, update: &Update) -> Option<Acknowledgement> {
+        self.context
+            .store
+            .receive(update, self.context.clock.unix_millis())
+            .await
+    }
+
+    /// The addresses that belong in the running configuration.
+    pub fn leases(&self) -> watch::Receiver<Leases> {
+        self.leases.clone()
+    }
+
+    /// The current plan.
+    pub fn plan(&self) -> Arc<Plan> {
+        self.context.plan()
+    }
+
+    /// A snapshot of the services.
+    pub fn status(&self) -> Status {
+        self.context.status.borrow().clone()
+    }
+
+    /// The current alarm conditions.
+    pub fn faults(&self) -> Vec<Fault> {
+        let write_error = self.context.store.write_error.borrow().clone();
+        self.context
+            .status
+            .borrow()
+            .faults(&self.plan(), write_error)
+    }
+
+    /// The unexpired leases of the servers.
+    pub async fn granted(&self) -> Vec<Granted> {
+        status::granted(
+            &self.plan(),
+            &*self.context.store.table.lock().await,
+            self.context.clock.unix_millis(),
+        )
+    }
+}

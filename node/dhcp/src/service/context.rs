@@ -1,0 +1,59 @@
+//! The state that the tasks share.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::Clock;
+use tokio::sync::watch;
+use types::{DropReason, Giid};
+
+use crate::datagram::Outgoing;
+use crate::network::Network;
+use crate::plan::Plan;
+use crate::status::{Counters, Status};
+use crate::store::Store;
+
+const TICK: Duration = Duration::from_secs(1);
+
+pub(super) struct Context<N> {
+    pub(super) network: Arc<N>,
+    pub(super) plan: watch::Receiver<Arc<Plan>>,
+    pub(super) clock: Clock,
+    pub(super) store: Store,
+    pub(super) program: PathBuf,
+    pub(super) status: watch::Sender<Status>,
+}
+
+impl<N: Network> Context<N> {
+    pub(super) fn plan(&self) -> Arc<Plan> {
+        Arc::clone(&self.plan.borrow())
+    }
+
+    /// Waits for a second, or until `known` is replaced. Cancel safe.
+    pub(super) async fn tick(&self, known: &Arc<Plan>) {
+        let mut plans = self.plan.clone();
+        tokio::select! {
+            true = async { plans.wait_for(|plan| !Arc::ptr_eq(plan, known)).await.is_ok() } => {}
+            () = tokio::time::sleep(TICK) => {}
+        }
+    }
+
+    /// Sends a message, if this node is still active on `interface`.
+    pub(super) fn send(&self, interface: Giid, outgoing: &Outgoing) {
+        let Some(frame) = self
+            .network
+            .active_mac(interface)
+            .and_then(|mac| outgoing.frame(mac))
+        else {
+            return self.network.count_drop(DropReason::Standby);
+        };
+        self.network.send(interface, &frame);
+        self.count(interface, |it| it.sent += 1);
+    }
+
+    pub(super) fn count(&self, interface: Giid, add: impl FnOnce(&mut Counters)) {
+        self.status
+            .send_modify(|status| add(status.counters.entry(interface).or_default()));
+    }
+}

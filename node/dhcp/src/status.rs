@@ -1,0 +1,148 @@
+//! The state of the services, for `show dhcp` and alarms.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use types::{Giid, MacAddr};
+
+use crate::client::Lease;
+use crate::plan::Plan;
+use crate::table::Table;
+
+/// A snapshot of the services.
+#[derive(Clone, Debug, Default)]
+pub struct Status {
+    /// Whether new leases reach the peer; `None` if there is nothing to replicate.
+    pub is_synchronized: Option<bool>,
+    /// Messages per interface since the node started.
+    pub counters: BTreeMap<Giid, Counters>,
+    /// The DHCP clients.
+    pub clients: BTreeMap<Giid, ClientStatus>,
+    pub(crate) dhcp_error: Option<String>,
+    pub(crate) dns_error: Option<String>,
+    pub(crate) is_incomplete: bool,
+    /// When a client last found no free address, if that was recent.
+    pub(crate) exhausted_ms: BTreeMap<Giid, u64>,
+}
+
+/// Numbers of DHCP messages.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counters {
+    /// From the interface.
+    pub received: u64,
+    /// To the interface.
+    pub sent: u64,
+    /// Received, but neither answered nor acted on.
+    pub ignored: u64,
+}
+
+/// The state of a DHCP client.
+#[derive(Clone, Debug)]
+pub struct ClientStatus {
+    /// A state of RFC 2131; `None` on the standby or without a link.
+    pub state: Option<&'static str>,
+    /// The lease in use.
+    pub lease: Option<Lease>,
+    pub(crate) refusal: Option<String>,
+}
+
+/// A lease that the server has granted.
+#[derive(Clone, Debug)]
+pub struct Granted {
+    /// The server's interface.
+    pub interface: Giid,
+    /// The leased address.
+    pub address: Ipv4Addr,
+    /// The client's MAC address.
+    pub mac: MacAddr,
+    /// The client's identifier.
+    pub id: Vec<u8>,
+    /// The client's name, or empty.
+    pub name: String,
+    /// Whether the client found the address in use.
+    pub is_declined: bool,
+    /// The end of the lease, in Unix time.
+    pub expires_ms: u64,
+}
+
+/// The condition of an alarm.
+#[derive(Clone, Debug)]
+pub struct Fault {
+    /// The alarm's name.
+    pub kind: &'static str,
+    /// The interface or service.
+    pub subject: String,
+    /// What is wrong.
+    pub message: String,
+}
+
+impl Status {
+    pub(crate) fn faults(&self, plan: &Plan, write_error: Option<String>) -> Vec<Fault> {
+        let mut faults = Vec::new();
+        let mut add = |kind, subject: &str, message| {
+            faults.push(Fault {
+                kind,
+                subject: subject.to_owned(),
+                message,
+            });
+        };
+        for (service, error) in [("DHCP", &self.dhcp_error), ("DNS", &self.dns_error)] {
+            if let Some(error) = error {
+                add(
+                    "dnsmasq-down",
+                    service,
+                    format!("{service} is not served: {error}"),
+                );
+            }
+        }
+        if let Some(error) = write_error.filter(|_| plan.has_leases) {
+            add("dhcp-lease-file", "", error);
+        } else if self.is_incomplete && !plan.servers.is_empty() {
+            add("dhcp-lease-file", "", "the lease file was lost; new leases wait for the other node, or for one lease time".to_owned());
+        }
+        for name in self.exhausted_ms.keys().map(|it| plan.name(*it)) {
+            add(
+                "dhcp-pool-exhausted",
+                &name,
+                format!("a client on {name} found no free address"),
+            );
+        }
+        for (interface, client) in &self.clients {
+            if client.state.is_some() && client.lease.is_none() {
+                let (name, reason) = (
+                    plan.name(*interface),
+                    client
+                        .refusal
+                        .as_deref()
+                        .unwrap_or("no server has granted one"),
+                );
+                add(
+                    "dhcp-no-lease",
+                    &name,
+                    format!("{name} has no DHCP lease: {reason}"),
+                );
+            }
+        }
+        faults
+    }
+}
+
+/// The unexpired leases of the servers in `plan`.
+pub(crate) fn granted(plan: &Plan, table: &Table, now_ms: u64) -> Vec<Granted> {
+    let mut leases = Vec::new();
+    for (interface, server) in &plan.servers {
+        let current = table
+            .in_subnet(server.address)
+            .filter(|(_, it)| it.expires_ms() > now_ms);
+        leases.extend(current.map(|(address, it)| Granted {
+            interface: *interface,
+            address,
+            mac: it.host.mac,
+            id: it.host.id.clone(),
+            name: it.host.name.clone(),
+            is_declined: it.is_declined,
+            expires_ms: it.expires_ms(),
+        }));
+    }
+    leases
+}

@@ -1,0 +1,116 @@
+//! Connects the `dhcp` crate to the running configuration, the punt path and the peer.
+
+mod dns;
+mod network;
+
+use std::sync::Arc;
+
+use ::dhcp::{Plan, Settings};
+use forwarding::{PuntService, Subscription};
+use runtime::{Clock, Subsystem};
+use tokio::sync::watch;
+
+use self::network::DataPlane;
+use crate::configuration::running::Running;
+use crate::peer::rpc::PeerClient;
+use crate::process::site::Site;
+
+/// The name of the lease file in the data directory.
+pub(crate) const LEASE_FILE: &str = "dhcp.leases";
+
+/// The running DHCP and DNS services.
+pub(crate) type Dhcp = Arc<::dhcp::Handle<DataPlane>>;
+
+pub(crate) fn start(
+    settings: Settings,
+    (handle, peer): (forwarding::Handle, PeerClient),
+    mut running: watch::Receiver<Running>,
+    clock: Clock,
+    subsystem: &mut Subsystem,
+) -> Dhcp {
+    let site = peer.site.clone();
+    let (plans, plan) = watch::channel(compile(&running.borrow_and_update(), &site));
+    let [mut server, mut client] =
+        [PuntService::DhcpServer, PuntService::DhcpClient].map(|it| handle.punt().subscribe(it));
+    set_filters(&server, &client, &plan.borrow());
+    let network = DataPlane {
+        handle,
+        peer,
+        plan: plan.clone(),
+    };
+    let services = Arc::new(::dhcp::start(settings, plan, network, clock, subsystem));
+    let (receiver, mut shutdown) = (Arc::clone(&services), subsystem.shutdown());
+    subsystem.spawn("dhcp", async move {
+        loop {
+            // Cancel safe: a frame is taken only when its branch wins.
+            tokio::select! {
+                punted = server.next() => receiver.deliver(punted.interface, &punted.frame),
+                punted = client.next() => receiver.deliver(punted.interface, &punted.frame),
+                Ok(()) = running.changed() => {
+                    let plan = compile(&running.borrow_and_update(), &site);
+                    set_filters(&server, &client, &plan);
+                    plans.send_replace(plan);
+                }
+                () = shutdown.requested() => return,
+            }
+        }
+    });
+    services
+}
+
+/// Describes the default route for `show ha`, if a DHCP client lacks a lease and nothing else can
+/// provide an IPv4 gateway.
+pub(crate) fn missing_default_route(running: &Running, site: &Site) -> Option<String> {
+    let (router, node) = crate::plan::locate(&running.valid, &site.router, &site.node).ok()?;
+    let mut interfaces = node
+        .device_interfaces
+        .iter()
+        .flat_map(|it| &it.network_interfaces);
+    let unbound = interfaces.clone().find(|it| {
+        it.dhcp == config::valid::Dhcp::Client && !running.leases.contains_key(&it.giid)
+    })?;
+    let has_uplink = interfaces.any(|interface| {
+        interface
+            .addresses
+            .iter()
+            .any(|it| it.interface.ip.is_ipv4() && (interface.source_nat || it.gateway.is_some()))
+    });
+    let has_route = router
+        .static_routes
+        .iter()
+        .any(|it| it.prefix.addr().is_ipv4() && it.prefix.prefix_len() == 0);
+    (!has_uplink && !has_route && router.protocols.is_none())
+        .then(|| format!("the default route ({} has no DHCP lease)", unbound.name))
+}
+
+fn compile(running: &Running, site: &Site) -> Arc<Plan> {
+    let located = crate::plan::locate(&running.valid, &site.router, &site.node);
+    Arc::new(
+        located
+            .map(|(router, node)| Plan::new(router, node))
+            .unwrap_or_default(),
+    )
+}
+
+fn set_filters(server: &Subscription, client: &Subscription, current: &Arc<Plan>) {
+    let plan = Arc::clone(current);
+    server.set_filter(move |packet| {
+        let (giid, ip) = (packet.interface.giid, packet.ip);
+        let is_request = packet.is_active
+            && (plan.servers.contains_key(&giid) || plan.relays.contains_key(&giid));
+        let is_reply = || {
+            plan.relays
+                .values()
+                .any(|it| it.address == ip.dst && it.servers.iter().any(|server| *server == ip.src))
+        };
+        (packet.is_local && (is_request || is_reply())).into()
+    });
+    let plan = Arc::clone(current);
+    client.set_filter(move |packet| {
+        let is_unbound = || packet.interface.addresses.iter().all(|it| it.ip.is_ipv6());
+        (packet.is_active
+            && plan.clients.contains_key(&packet.interface.giid)
+            && (packet.is_local || is_unbound()))
+        .into()
+    });
+}

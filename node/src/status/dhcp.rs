@@ -1,0 +1,97 @@
+//! `show dhcp`: servers, relay agents, clients and leases.
+
+use std::collections::BTreeMap;
+
+use ::dhcp::{ClientStatus, Granted, Plan};
+use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
+use types::Giid;
+
+use super::NodeView;
+
+pub(crate) async fn answer_dhcp(ctx: &NodeView) -> DhcpReply {
+    let (plan, status) = (ctx.dhcp.plan(), ctx.dhcp.status());
+    let granted = ctx.dhcp.granted().await;
+    let mut used = BTreeMap::<Giid, u64>::new();
+    for lease in granted.iter().filter(|lease| {
+        plan.servers
+            .get(&lease.interface)
+            .is_some_and(|it| it.is_dynamic(lease.address))
+    }) {
+        *used.entry(lease.interface).or_default() += 1;
+    }
+    let interface = |giid: &Giid, mode: &str| {
+        let (counters, server) = (
+            status.counters.get(giid).copied().unwrap_or_default(),
+            plan.servers.get(giid),
+        );
+        DhcpInterface {
+            interface: plan.name(*giid),
+            mode: mode.to_owned(),
+            pool_size: server.map(|it| {
+                it.pools
+                    .iter()
+                    .flat_map(|pool| pool.range.clone())
+                    .filter(|ip| !it.assignments.contains_key(ip))
+                    .count() as u64
+            }),
+            pool_used: server.map(|_| used.get(giid).copied().unwrap_or(0)),
+            received: counters.received,
+            sent: counters.sent,
+            ignored: counters.ignored,
+        }
+    };
+    let servers = plan.servers.keys().map(|it| interface(it, "server"));
+    let relays = plan.relays.keys().map(|it| interface(it, "relay"));
+    let clients = plan.clients.keys().map(|it| interface(it, "client"));
+    DhcpReply {
+        replicated: status.is_synchronized,
+        faults: ctx.dhcp.faults().into_iter().map(|it| it.message).collect(),
+        resolvers: plan.resolvers.iter().map(ToString::to_string).collect(),
+        interfaces: servers.chain(relays).chain(clients).collect(),
+        clients: status
+            .clients
+            .iter()
+            .map(|(giid, it)| client(plan.name(*giid), it))
+            .collect(),
+        leases: granted.into_iter().map(|it| lease(&plan, it)).collect(),
+        ..DhcpReply::default()
+    }
+}
+
+fn client(interface: String, status: &ClientStatus) -> DhcpClient {
+    let lease = status.lease.as_ref();
+    DhcpClient {
+        interface,
+        state: status.state.unwrap_or("idle").to_owned(),
+        address: lease.map(|it| it.address.to_string()),
+        gateway: lease.and_then(|it| Some(it.gateway?.to_string())),
+        server: lease.map(|it| it.server.to_string()),
+        expires_unix_ms: lease.map(|it| it.expires_ms),
+    }
+}
+
+fn lease(plan: &Plan, lease: Granted) -> DhcpLease {
+    let is_static = plan
+        .servers
+        .get(&lease.interface)
+        .is_some_and(|it| it.assignments.contains_key(&lease.address));
+    let kind = match (lease.is_declined, is_static) {
+        (true, _) => "declined",
+        (false, true) => "static",
+        (false, false) => "dynamic",
+    };
+    DhcpLease {
+        interface: plan.name(lease.interface),
+        address: lease.address.to_string(),
+        mac: lease.mac.to_string(),
+        client_id: lease
+            .id
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect::<Vec<_>>()
+            .join(":"),
+        host_name: lease.name,
+        kind: kind.to_owned(),
+        expires_unix_ms: lease.expires_ms,
+    }
+}

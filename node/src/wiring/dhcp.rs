@@ -1,0 +1,36 @@
+//! Starts the DHCP and DNS services.
+
+use runtime::Subsystem;
+use tokio::sync::watch;
+use types::{Instant, Revision};
+
+use super::Parts;
+use crate::configuration::running::Running;
+use crate::dhcp::{Dhcp, LEASE_FILE};
+use crate::peer::rpc::PeerClient;
+
+pub(super) fn start(
+    parts: &Parts,
+    running: &watch::Receiver<Running>,
+    subsystem: &mut Subsystem,
+) -> Dhcp {
+    let record = running.borrow().record.clone();
+    let started_ms = parts.clock.unix_nanos(Instant::START) / 1_000_000;
+    let is_first_start = record.revision == Revision(1) && record.at_unix_ms >= started_ms;
+    let settings = ::dhcp::Settings {
+        program: parts.dnsmasq_program.clone(),
+        file: parts.data_directory.join(LEASE_FILE),
+        is_new: is_first_start || parts.site.peer().is_none(),
+    };
+    let peer = PeerClient {
+        site: parts.site.clone(),
+        cluster: parts.cluster.clone(),
+    };
+    crate::dhcp::start(
+        settings,
+        (parts.data_plane.clone(), peer),
+        running.clone(),
+        parts.clock,
+        subsystem,
+    )
+}
