@@ -17,7 +17,7 @@ use lab::host::Host;
 use lab::topology::Side;
 
 /// Runs a command line in `host`, without a shell, and returns its output.
-fn run(host: &Host, line: &str) -> Result<String> {
+pub(crate) fn run(host: &Host, line: &str) -> Result<String> {
     let mut words = line.split_whitespace();
     let mut command = Command::new(packages::program(words.next().context("empty command")?)?);
     command.args(words).stdout(Stdio::piped());

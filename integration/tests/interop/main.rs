@@ -2,6 +2,7 @@
 //!
 //! `.ci/run packages tools` installs them; `cargo test --workspace --test interop` runs the tests.
 
+mod dhcp;
 mod doctor;
 mod frr;
 mod gateway;
@@ -22,6 +23,9 @@ const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 const PROGRAMS: &[(&str, &str)] = &[
     ("bird", "bird2"),
     ("conntrack", "conntrack"),
+    ("dhclient", "isc-dhcp-client"),
+    ("dig", "dnsutils"),
+    ("dnsmasq", "dnsmasq-base"),
     ("ethtool", "ethtool"),
     ("ip", "iproute2"),
     ("keepalived", "keepalived"),
@@ -39,6 +43,7 @@ const PROGRAMS: &[(&str, &str)] = &[
 const SUITES: &[Suite] = &[
     ("onlookers", onlookers::CASES),
     ("protocols", protocols::CASES),
+    ("dhcp", dhcp::CASES),
     ("svr_peers", svr_peers::CASES),
     ("peers", peers::CASES),
     ("differential", gateway::differential::CASES),

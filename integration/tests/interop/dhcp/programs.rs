@@ -1,0 +1,141 @@
+//! Runs dhclient, dig and a provider's dnsmasq on lab hosts, with files of their own.
+
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use integration::{packages, wait};
+use lab::host::Host;
+use lab::process::Process;
+
+use crate::gateway::run;
+
+/// A running dhclient, which sets its host's address and default route.
+pub(crate) struct Dhclient {
+    process: Process,
+    home: PathBuf,
+    device: String,
+}
+
+impl Dhclient {
+    /// Starts it on `device`, with its files below `directory`. It sends the host's name.
+    pub(crate) fn start(host: &Host, device: &str, directory: &Path) -> Result<Self> {
+        let home = directory.join(format!("dhclient-{}", host.name()));
+        fs::create_dir(&home)?;
+        fs::write(home.join("script"), include_str!("dhclient-script.sh"))?;
+        fs::set_permissions(home.join("script"), fs::Permissions::from_mode(0o755))?;
+        let settings = "option routes code 121 = array of unsigned integer 8; also request routes, ntp-servers, interface-mtu;";
+        fs::write(
+            home.join("conf"),
+            format!(
+                "send host-name \"{}\"; initial-interval 1; backoff-cutoff 2; retry 1; {settings}\n",
+                host.name()
+            ),
+        )?;
+        fs::write(home.join("leases"), "")?;
+        let process = dhclient(host, &home, &["-d", device])?;
+        Ok(Self {
+            process,
+            home,
+            device: device.to_owned(),
+        })
+    }
+
+    /// A variable of the current lease, such as `new_routers`.
+    pub(crate) fn get(&self, name: &str) -> Result<String> {
+        let text = fs::read_to_string(self.home.join("lease"))
+            .with_context(|| self.process.last_words(8))?;
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        value
+            .map(str::to_owned)
+            .with_context(|| format!("no {name} in {text}"))
+    }
+
+    /// Waits for a lease, and returns its address.
+    pub(crate) fn address(&self) -> Result<Ipv4Addr> {
+        wait::until("a lease", || Ok(Some(self.get("new_ip_address")?.parse()?)))
+    }
+
+    /// Waits for the next ACK, which needs a lease time below a minute.
+    pub(crate) fn renewed(&self) -> Result<Ipv4Addr> {
+        let before = self.get("new_expiry").ok();
+        wait::until_true("a renewal", || Ok(Some(self.get("new_expiry")?) != before))?;
+        self.address()
+    }
+
+    /// Sends a DHCPRELEASE and stops.
+    pub(crate) fn release(mut self, host: &Host) -> Result<()> {
+        self.process.kill()?;
+        fs::remove_file(self.home.join("pid"))?;
+        ensure!(
+            dhclient(host, &self.home, &["-r", &self.device])?
+                .wait()?
+                .success()
+        );
+        Ok(())
+    }
+}
+
+fn dhclient(host: &Host, home: &Path, arguments: &[&str]) -> Result<Process> {
+    let mut command = Command::new(packages::program("dhclient")?);
+    for (flag, file) in [
+        ("-cf", "conf"),
+        ("-sf", "script"),
+        ("-lf", "leases"),
+        ("-pf", "pid"),
+    ] {
+        command.arg(flag).arg(home.join(file));
+    }
+    command
+        .arg("-e")
+        .arg(format!("LEASE={}", home.join("lease").display()))
+        .args(arguments);
+    Ok(Process::start(
+        host,
+        "dhclient",
+        command,
+        &home.join("log"),
+    )?)
+}
+
+/// Waits until `server` answers `query`, which may include options of dig, with `expected`.
+pub(crate) fn resolves(
+    host: &Host,
+    server: impl Into<IpAddr>,
+    query: &str,
+    expected: &str,
+) -> Result<()> {
+    let line = format!("dig -r +short +time=1 +tries=1 @{} {query}", server.into());
+    wait::until_true(&line, || {
+        let answer = run(host, &line)?;
+        ensure!(answer.trim() == expected, "{answer:?}");
+        Ok(true)
+    })
+}
+
+/// Starts a dnsmasq with no upstream resolver, and `options` such as `--dhcp-range` and `--address`.
+pub(crate) fn provider(host: &Host, directory: &Path, options: &str) -> Result<Process> {
+    let mut command = Command::new(packages::program("dnsmasq")?);
+    command.args([
+        "--no-daemon",
+        "--conf-file=/dev/null",
+        "--log-facility=-",
+        "--no-resolv",
+        "--no-hosts",
+        "--no-ping",
+        "--leasefile-ro",
+        "--dhcp-authoritative",
+    ]);
+    command.args(options.split_whitespace());
+    Ok(Process::start(
+        host,
+        "dnsmasq",
+        command,
+        &directory.join(format!("dnsmasq-{}.log", host.name())),
+    )?)
+}
