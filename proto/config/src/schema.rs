@@ -23,6 +23,7 @@ pub mod host_service;
 pub mod interface;
 pub mod kind;
 pub mod metrics;
+pub mod nat;
 pub mod node;
 pub mod ospf;
 pub mod peer;
@@ -30,6 +31,7 @@ pub mod policy;
 pub mod router;
 pub mod router_advertisement;
 pub mod routing;
+pub mod service_path;
 pub mod sessions;
 
 pub use kind::{Fault, Kind};

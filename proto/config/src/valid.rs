@@ -12,10 +12,12 @@ mod host_service;
 mod interface;
 mod lease;
 mod monitoring;
+mod nat;
 mod peer;
 mod router;
 mod router_advertisement;
 mod routing;
+mod service_path;
 
 use crate::problem::Problem;
 
@@ -31,6 +33,7 @@ pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use lease::LeasedAddress;
 pub use monitoring::{KeptProfile, MatchType, Monitoring, Shelf};
+pub use nat::{BidirectionalNat, NatPool, PoolEntry, PoolType};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{
     Bfd, Condition, Delivery, ForwardFlooded, Member, NextHop, Node, NodeInterface,
@@ -38,6 +41,7 @@ pub use router::{
     StaticTarget, Tracked,
 };
 pub use router_advertisement::{RouterAdvertisement, RouterPreference};
+pub use service_path::{FailureTrigger, ProbeProfile, Reachability, RouteOptions};
 
 pub use routing::{
     Attributes, Bgp, BgpNeighbor, NetworkType, Ospf, OspfInterface, OspfVersion, Placement,

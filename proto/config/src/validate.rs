@@ -15,13 +15,17 @@ mod group;
 mod host_interface;
 mod host_service;
 mod monitoring;
+mod nat;
 mod node;
 mod pair;
 mod peer;
+mod port_forward;
 mod protocols;
+mod references;
 mod revert;
 mod router_advertisement;
 mod service;
+mod service_path;
 mod service_route;
 mod static_route;
 mod tenant;
@@ -137,6 +141,9 @@ fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut F
         vrrp::check(router, findings);
         group::check(router, findings);
         service_route::check(authority, router, findings);
+        service_path::check(authority, router, findings);
+        let prefixes = nat::check(authority, router, findings);
+        port_forward::check(authority, router, &prefixes, findings);
         static_route::check(router, findings);
         protocols::check(router, findings);
     }

@@ -175,9 +175,7 @@ pub static SCOPE: Leaf = Leaf::new(
 pub static SERVICE_ADDRESS: Leaf = Leaf::new(
     "address",
     Kind::Prefix,
-    "Destination prefix of the service; repeat the line for several.",
-)
-.at_least_one()
+    "Destination prefix of the service; repeat the line for several. Required without interface-address.").list()
 .disturbs(Disturbs::Flow);
 
 /// Key of an access-policy.
@@ -232,10 +230,12 @@ pub static SERVICE: Branch = Branch {
         Item::Leaf(&SERVICE_ENABLED),
         Item::Leaf(&SCOPE),
         Item::Leaf(&SERVICE_ADDRESS),
+        Item::Leaf(&super::nat::INTERFACE_ADDRESS),
         Item::Branch(&TRANSPORT),
         Item::Branch(&IP_PROTOCOL),
         Item::Branch(&ACCESS_POLICY),
         Item::Leaf(&SERVICE_SOURCE_NAT),
+        Item::Leaf(&super::service_path::SOURCE_AFFINITY),
         Item::Leaf(&SERVICE_POLICY_REF),
     ],
     since: ClusterVersion::V13,

@@ -334,6 +334,8 @@ pub static NETWORK_INTERFACE: Branch = Branch {
         Item::Leaf(&DNS_FORWARDER),
         Item::Leaf(&INTERFACE_TENANT),
         Item::Leaf(&SOURCE_NAT),
+        Item::Leaf(&super::nat::EGRESS_POOL),
+        Item::Branch(&super::nat::BIDIRECTIONAL_NAT),
         Item::Leaf(&INTER_ROUTER_SECURITY),
         Item::Leaf(&ROUTER_ADVERTISEMENT),
         Item::Branch(&RA_OPTIONS),

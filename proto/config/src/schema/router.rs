@@ -307,7 +307,7 @@ pub static GATEWAY_IP: Leaf = Leaf::new(
 pub static NEXT_HOP: Branch = Branch {
     name: "next-hop",
     keys: &[&HOP_NODE, &HOP_INTERFACE],
-    items: &[Item::Leaf(&GATEWAY_IP)],
+    items: &[Item::Leaf(&GATEWAY_IP), Item::Leaf(&super::nat::HOP_POOL)],
     since: ClusterVersion::V13,
     help: "Deliver through a network-interface; one half of a shared one implies the other. New sessions use the first live next-hop.",
 };
@@ -320,11 +320,18 @@ pub static SERVICE_ROUTE: Branch = Branch {
         Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&SERVICE_NAME),
         Item::Leaf(&USE_LEARNED_ROUTES),
+        Item::Leaf(&super::nat::NAT_TARGET),
+        Item::Leaf(&super::nat::PORT_TARGET),
+        Item::Leaf(&super::service_path::ROUTE_PRIORITY),
+        Item::Leaf(&super::service_path::ROUTE_VECTOR),
+        Item::Leaf(&super::service_path::ROUTE_WEIGHT),
+        Item::Leaf(&super::service_path::ROUTE_TENANT),
         Item::Branch(&NEXT_HOP),
         Item::Branch(&ROUTE_PEER),
+        Item::Branch(&super::service_path::REACHABILITY),
     ],
     since: ClusterVersion::V13,
-    help: "How this router delivers a service: by next-hops, by the FIB or by peers, one of the three.",
+    help: "How this router delivers a service: by next-hops, by the FIB or by peers. A service may have several routes with next-hops or a nat-target.",
 };
 
 /// Somebody works on the router.
@@ -345,6 +352,8 @@ pub static ROUTER: Branch = Branch {
         Item::Leaf(&PEERING_NAME),
         Item::Branch(&REDUNDANCY_GROUP),
         Item::Branch(&SERVICE_ROUTE),
+        Item::Branch(&super::service_path::PROBE_PROFILE),
+        Item::Branch(&super::nat::NAT_POOL),
         Item::Branch(&super::sessions::SESSIONS),
         Item::Branch(&ROUTING),
         Item::Branch(&HA),

@@ -61,8 +61,12 @@ pub struct Service {
     pub name: Name,
     /// Who may use it when no access-policy speaks of them.
     pub scope: Scope,
-    /// Destination prefixes; at least one.
+    /// Destination prefixes.
     pub addresses: Vec<IpNet>,
+    /// Network-interfaces whose addresses are destinations too.
+    pub interfaces: Vec<Name>,
+    /// Load sharing keeps each source address on one service-route.
+    pub source_affinity: bool,
     /// Protocols and ports; empty means all of them.
     pub transports: Vec<Transport>,
     /// Who is let in and who is not. The entry with the most specific source decides.

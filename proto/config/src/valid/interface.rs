@@ -124,6 +124,10 @@ pub struct NetworkInterface {
     pub router_advertisement: Option<super::RouterAdvertisement>,
     /// Whether sessions that leave here get this interface's address.
     pub source_nat: bool,
+    /// The pool from which they get an address instead.
+    pub egress_pool: Option<Name>,
+    /// 1:1 mappings of hosts behind it.
+    pub bidirectional_nat: Vec<super::BidirectionalNat>,
     /// Its addresses. Only a DHCP client may have none.
     pub addresses: Vec<Address>,
 }

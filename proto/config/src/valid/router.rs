@@ -33,6 +33,8 @@ pub struct Router {
     pub redundancy_groups: Vec<RedundancyGroup>,
     /// How services are delivered; those of disabled services are left out.
     pub service_routes: Vec<ServiceRoute>,
+    /// Source NAT pools.
+    pub nat_pools: Vec<super::NatPool>,
     /// Routes typed by hand.
     pub static_routes: Vec<StaticRoute>,
     /// The routing protocols; `None` if it speaks none.
@@ -181,6 +183,8 @@ pub struct ServiceRoute {
     pub service: Name,
     /// Where its sessions go.
     pub delivery: Delivery,
+    /// Its rank, NAT target and probes.
+    pub options: super::RouteOptions,
 }
 
 /// The one way in which a service-route delivers.
@@ -205,6 +209,8 @@ pub struct NextHop {
     pub gateway_v4: Option<Ipv4Addr>,
     /// The same for IPv6.
     pub gateway_v6: Option<Ipv6Addr>,
+    /// The pool that replaces the interface's source NAT.
+    pub pool: Option<Name>,
 }
 
 /// A network-interface of one node.

@@ -8,10 +8,12 @@ mod authority;
 mod host_service;
 mod interface;
 mod monitoring;
+mod nat;
 mod peer;
 mod router;
 mod router_advertisement;
 mod routing;
+mod service_path;
 mod sessions;
 
 use super::view;

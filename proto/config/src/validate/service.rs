@@ -19,6 +19,9 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
     for service in authority.blocks(&SERVICE) {
         check_transports(service, findings);
         check_access(service, &tenants, findings);
+        if !service.has(&SERVICE_ADDRESS) && !service.has(&crate::schema::nat::INTERFACE_ADDRESS) {
+            findings.error(service.missing(&SERVICE_ADDRESS));
+        }
         let policy = service.words(&SERVICE_POLICY_REF).next();
         if policy.is_some_and(|policy| !policies.contains(policy.text.as_str())) {
             findings.error_with(|| {
@@ -132,10 +135,10 @@ fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findin
 }
 
 /// A protocol with its first and last port.
-type Claim = (TransportProtocol, u16, u16);
+pub(super) type Claim = (TransportProtocol, u16, u16);
 
 /// What the transports of a block cover; `None` is all traffic.
-fn claims(block: &Block) -> Vec<Option<Claim>> {
+pub(super) fn claims(block: &Block) -> Vec<Option<Claim>> {
     let mut claims = Vec::new();
     for transport in block.blocks(&TRANSPORT) {
         let Some(protocol) = transport.peek(&PROTOCOL) else {

@@ -1,6 +1,7 @@
 //! Validates that each service-route has one delivery method that works on both nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 
@@ -9,6 +10,7 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
 use crate::schema::interface::GATEWAY;
+use crate::schema::nat::{BIDIRECTIONAL_NAT, HOP_POOL, NAT_TARGET};
 use crate::schema::peer::{INTER_ROUTER_SECURITY, ROUTE_PEER};
 use crate::schema::router::{
     GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE, USE_LEARNED_ROUTES,
@@ -19,7 +21,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
         .blocks(&SERVICE)
         .map(|service| (service.key(), service))
         .collect();
-    let mut delivered: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut delivered: BTreeMap<&str, Vec<&Block>> = BTreeMap::new();
     let mut left_by: Vec<&Block> = Vec::new();
     for route in router.block.blocks(&SERVICE_ROUTE) {
         check_delivery(route, findings);
@@ -32,17 +34,15 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
                     route.unknown(&SERVICE_NAME, "service", known)
                 });
             }
-            if let Some(first) = delivered.insert(&word.text, route.key()) {
-                findings.error(route.blame(
-                    &SERVICE_NAME,
-                    format!("service-route {first} delivers this service already"),
-                    "put all next-hops into one service-route",
-                ));
-            }
+            delivered.entry(&word.text).or_default().push(route);
         }
         left_by.extend(check_hops(router, route, service, findings));
     }
     for (name, service) in services {
+        if let Some(routes) = delivered.get(name) {
+            check_combination(routes, findings);
+            check_families(router, routes, service, findings);
+        }
         let enabled = service.peek(&SERVICE_ENABLED) == Some(true);
         if enabled && !delivered.contains_key(name) {
             findings.warning(router.block.complain(
@@ -56,6 +56,33 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
     warn_of_idle_gateways(router, &left_by, findings);
 }
 
+/// Several routes of one service must each have next-hops or a NAT target.
+fn check_combination(routes: &[&Block], findings: &mut Findings) {
+    let [first, others @ ..] = routes else { return };
+    for route in others {
+        findings.requires(
+            types::ClusterVersion::V16,
+            route,
+            "several routes for one service",
+        );
+        if !(has_paths(first) && has_paths(route)) {
+            findings.error(route.blame(
+                &SERVICE_NAME,
+                format!(
+                    "service-route {} delivers this service already",
+                    first.key()
+                ),
+                "give each route a next-hop or a nat-target, or keep one route",
+            ));
+        }
+    }
+}
+
+/// Whether the route names its paths, instead of leaving them to the FIB or to peers.
+pub(super) fn has_paths(route: &Block) -> bool {
+    route.has(&NAT_TARGET) || route.block(&NEXT_HOP).is_some()
+}
+
 fn check_delivery(route: &Block, findings: &mut Findings) {
     let learned = route.peek(&USE_LEARNED_ROUTES) == Some(true);
     let hops = route.block(&NEXT_HOP).is_some();
@@ -64,6 +91,7 @@ fn check_delivery(route: &Block, findings: &mut Findings) {
         (learned, "use-learned-routes"),
         (hops, "next-hop"),
         (peers, "peer"),
+        (route.has(&NAT_TARGET) && !learned && !hops, "nat-target"),
     ];
     let mut ways = ways.into_iter().filter_map(|(is, way)| is.then_some(way));
     match (ways.next(), ways.next()) {
@@ -73,7 +101,7 @@ fn check_delivery(route: &Block, findings: &mut Findings) {
         )),
         (None, _) => findings.error(route.complain(
             "it has no delivery method",
-            "add next-hop with a node and an interface, or a peer, or set use-learned-routes true",
+            "add next-hop with a node and an interface, a nat-target or a peer, or set use-learned-routes true",
         )),
         (Some(_), None) => {}
     }
@@ -98,7 +126,7 @@ fn check_hops<'a>(
         };
         check_gateway(hop, interface, findings);
         if let Some(service) = service {
-            check_families(hop, interface, service, findings);
+            check_gateway_family(hop, service, findings);
         }
         if let Some(half) = router.other_half_of(interface) {
             check_other_half(hop, half, &hops, findings);
@@ -127,37 +155,73 @@ fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings
     }
 }
 
-/// What the service offers, the interface must be able to send.
+/// Each route must carry some address family of the service, and each family needs a route.
 fn check_families(
-    hop: &Block,
-    interface: &Interface<'_>,
+    router: &Router<'_>,
+    deliveries: &[&Block],
     service: &Block,
     findings: &mut Findings,
 ) {
     let prefixes: Vec<IpNet> = service.all(&SERVICE_ADDRESS).unwrap_or_default();
+    let offers = |route: &Block, v4| match route.peek::<IpAddr>(&NAT_TARGET) {
+        Some(target) => target.is_ipv4() == v4,
+        None => prefixes.iter().any(|prefix| prefix.addr().is_ipv4() == v4),
+    };
+    let hops: Vec<_> = deliveries
+        .iter()
+        .flat_map(|route| route.blocks(&NEXT_HOP).map(move |hop| (*route, hop)))
+        .filter_map(|(route, hop)| {
+            Some((
+                route,
+                hop,
+                router
+                    .named_interface(hop, &HOP_NODE, &HOP_INTERFACE)
+                    .ok()?,
+            ))
+        })
+        .collect();
     for (v4, family) in [(true, "IPv4"), (false, "IPv6")] {
-        let offered = prefixes.iter().any(|prefix| prefix.addr().is_ipv4() == v4);
-        let mut addresses = interface.addresses.iter().filter_map(|address| address.ip);
-        let able = addresses.any(|ip| ip.is_ipv4() == v4);
-        if offered && !able {
-            findings.error(hop.complain(
-                format!(
-                    "service {} offers {family}, and {} has no {family} address",
-                    service.key(),
-                    interface.name
-                ),
-                format!("add an {family} address to the interface, or take another interface"),
-            ));
+        let has_route = deliveries.len() > 1 && hops.iter().any(|(_, _, it)| has_family(it, v4));
+        for (route, hop, interface) in &hops {
+            let is_single_stack = has_route && offers(route, !v4) && has_family(interface, !v4);
+            if offers(route, v4) && !has_family(interface, v4) && !is_single_stack {
+                findings.error(hop.complain(
+                    format!(
+                        "service {} offers {family}, and {} has no {family} address",
+                        service.key(),
+                        interface.name
+                    ),
+                    format!("add an {family} address to the interface, or take another interface"),
+                ));
+            }
         }
-        let gateway = hop.peek::<std::net::IpAddr>(&GATEWAY_IP);
-        let idle = gateway.is_some_and(|gateway| gateway.is_ipv4() == v4);
-        if idle && !offered && !prefixes.is_empty() {
-            findings.error(hop.blame(
-                &GATEWAY_IP,
-                format!("service {} offers no {family}", service.key()),
-                "type a gateway of the service's family, or leave it out",
-            ));
-        }
+    }
+}
+
+/// Whether the interface has an address of this family, or gets one by DHCP.
+pub(super) fn has_family(interface: &Interface<'_>, v4: bool) -> bool {
+    v4 && interface.addresses.is_empty()
+        || interface
+            .addresses
+            .iter()
+            .filter_map(|it| it.ip)
+            .any(|ip| ip.is_ipv4() == v4)
+}
+
+fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
+    let prefixes: Vec<IpNet> = service.all(&SERVICE_ADDRESS).unwrap_or_default();
+    if let Some(gateway) = hop.peek::<IpAddr>(&GATEWAY_IP)
+        && !prefixes.is_empty()
+        && prefixes
+            .iter()
+            .all(|it| it.addr().is_ipv4() != gateway.is_ipv4())
+    {
+        let family = if gateway.is_ipv4() { "IPv4" } else { "IPv6" };
+        findings.error(hop.blame(
+            &GATEWAY_IP,
+            format!("service {} offers no {family}", service.key()),
+            "type a gateway of the service's family, or leave it out",
+        ));
     }
 }
 
@@ -172,18 +236,30 @@ fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings
             format!("after a failover node {} would have no next-hop", half.node),
             format!("add next-hop {} {}", half.node, half.name),
         )),
-        Some(other) if !crate::value::same(hop, other, &GATEWAY_IP) => {
-            findings.error(hop.blame(
-                &GATEWAY_IP,
-                format!("the next-hop of node {} has a different value", half.node),
-                "type the same for both halves of a shared interface",
-            ));
+        Some(other) => {
+            for leaf in [&GATEWAY_IP, &HOP_POOL] {
+                if !crate::value::same(hop, other, leaf) {
+                    findings.error(hop.blame(
+                        leaf,
+                        format!("the next-hop of node {} has a different value", half.node),
+                        "type the same for both halves of a shared interface",
+                    ));
+                }
+            }
         }
-        Some(_) => {}
     }
 }
 
 fn warn_of_idle_gateways(router: &Router<'_>, left_by: &[&Block], findings: &mut Findings) {
+    let left_by: BTreeSet<_> = left_by.iter().map(|it| it.path.as_str()).collect();
+    // Replies of inbound sessions use the gateway.
+    let has_inbound_nat = router
+        .block
+        .blocks(&SERVICE_ROUTE)
+        .any(|it| it.has(&NAT_TARGET))
+        || router
+            .interfaces()
+            .any(|it| it.block.block(&BIDIRECTIONAL_NAT).is_some());
     for interface in router.interfaces() {
         let has_peers = interface
             .block
@@ -191,10 +267,9 @@ fn warn_of_idle_gateways(router: &Router<'_>, left_by: &[&Block], findings: &mut
             .next()
             .is_some();
         let used = has_peers
+            || has_inbound_nat
             || interface.is_host
-            || left_by
-                .iter()
-                .any(|block| core::ptr::eq(*block, interface.block));
+            || left_by.contains(interface.block.path.as_str());
         for address in interface
             .addresses
             .iter()

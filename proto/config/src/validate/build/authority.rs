@@ -95,6 +95,8 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
         name: block.get(&NAME)?,
         scope: block.get(&SCOPE)?,
         addresses: block.all(&SERVICE_ADDRESS)?,
+        interfaces: block.all(&crate::schema::nat::INTERFACE_ADDRESS)?,
+        source_affinity: block.get(&crate::schema::service_path::SOURCE_AFFINITY)?,
         transports: transports(block)?,
         access: each(block.blocks(&ACCESS_POLICY), access)?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,

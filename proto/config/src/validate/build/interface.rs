@@ -71,6 +71,8 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
         router_advertisement: super::router_advertisement::settings(block)?,
         neighborhoods: each(block.blocks(&NEIGHBORHOOD), |block| block.get(&NAME))?,
         source_nat: block.get(&SOURCE_NAT)?,
+        egress_pool: block.find(&crate::schema::nat::EGRESS_POOL)?,
+        bidirectional_nat: super::nat::mappings(block)?,
         addresses: each(block.blocks(&ADDRESS), address)?,
     })
 }

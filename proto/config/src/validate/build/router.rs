@@ -65,6 +65,7 @@ pub(super) fn router<'a>(
         resolvers: block.within(&DNS).all(&DNS_SERVER)?,
         redundancy_groups: each(block.blocks(&REDUNDANCY_GROUP), group)?,
         service_routes: each(routes, |route| service_route(view, route))?,
+        nat_pools: super::nat::pools(block)?,
         static_routes: each(static_routes, |route| static_route(view, route))?,
         protocols: routing::protocols(view)?,
         monitoring: monitoring::monitoring(authority, block)?,
@@ -163,7 +164,10 @@ fn node(view: &view::Node<'_>) -> Result<Node, Problem> {
 }
 
 fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRoute, Problem> {
-    let delivery = if block.get(&USE_LEARNED_ROUTES)? {
+    let options = super::service_path::options(router.block, block)?;
+    let delivery = if block.get(&USE_LEARNED_ROUTES)?
+        || options.nat_target.is_some() && block.block(&NEXT_HOP).is_none()
+    {
         Delivery::LearnedRoutes
     } else if block.block(&ROUTE_PEER).is_some() {
         Delivery::Peers(each(block.blocks(&ROUTE_PEER), |it| it.get(&PEER_NAME))?)
@@ -174,6 +178,7 @@ fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRout
         name: block.get(&NAME)?,
         service: block.get(&SERVICE_NAME)?,
         delivery,
+        options,
     })
 }
 
@@ -190,6 +195,7 @@ fn next_hop(router: &view::Router<'_>, hop: &Block) -> Result<NextHop, Problem> 
         via: reference(interface)?,
         gateway_v4: gateways.iter().find_map(v4),
         gateway_v6: gateways.iter().find_map(v6),
+        pool: hop.find(&crate::schema::nat::HOP_POOL)?,
     })
 }
 

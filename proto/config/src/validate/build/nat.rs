@@ -1,0 +1,33 @@
+//! Builds source NAT pools and 1:1 mappings.
+
+use super::authority::each;
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::schema::nat as schema;
+use crate::valid::{BidirectionalNat, NatPool, PoolEntry};
+
+pub(super) fn pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
+    let entry = |entry: &Block| {
+        Ok(PoolEntry {
+            prefix: entry.get(&schema::POOL_PREFIX)?,
+            kind: entry.get(&schema::POOL_TYPE)?,
+            tenants: entry.all(&schema::POOL_TENANT)?,
+        })
+    };
+    each(router.blocks(&schema::NAT_POOL), |pool| {
+        Ok(NatPool {
+            name: pool.key().into(),
+            entries: each(pool.blocks(&schema::ADDRESS_POOL), entry)?,
+        })
+    })
+}
+
+pub(super) fn mappings(interface: &Block) -> Result<Vec<BidirectionalNat>, Problem> {
+    each(interface.blocks(&schema::BIDIRECTIONAL_NAT), |block| {
+        Ok(BidirectionalNat {
+            local: block.get(&schema::LOCAL_IP)?,
+            remote: block.get(&schema::REMOTE_IP)?,
+            egress: block.find(&schema::MAPPING_EGRESS)?,
+        })
+    })
+}

@@ -1,0 +1,52 @@
+//! Builds the ranks, NAT targets and probes of service-routes.
+
+use core::time::Duration;
+
+use super::authority::each;
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::schema::nat::{NAT_TARGET, PORT_TARGET};
+use crate::schema::service_path as schema;
+use crate::valid::{ProbeProfile, Reachability, RouteOptions};
+
+pub(super) fn options(router: &Block, route: &Block) -> Result<RouteOptions, Problem> {
+    let detection = route
+        .block(&schema::REACHABILITY)
+        .filter(|it| is_enabled(it));
+    Ok(RouteOptions {
+        nat_target: route.find(&NAT_TARGET)?,
+        port_target: route.find(&PORT_TARGET)?,
+        priority: route.get(&schema::ROUTE_PRIORITY)?,
+        vector: route.find(&schema::ROUTE_VECTOR)?,
+        weight: route.get(&schema::ROUTE_WEIGHT)?,
+        tenants: route.all(&schema::ROUTE_TENANT)?,
+        reachability: detection.map(|it| reachability(router, it)).transpose()?,
+    })
+}
+
+fn is_enabled(block: &Block) -> bool {
+    block.peek(&schema::PROBING_ENABLED) == Some(true)
+}
+
+fn reachability(router: &Block, block: &Block) -> Result<Reachability, Problem> {
+    let profile = |probe: &Block| {
+        let name: String = probe.get(&schema::PROFILE_NAME)?;
+        let profile = router
+            .entry(&schema::PROBE_PROFILE, &[name.as_str().into()])
+            .ok_or_else(|| probe.missing(&schema::PROFILE_NAME))?;
+        Ok(ProbeProfile {
+            addresses: profile.all(&schema::PROBE_ADDRESS)?,
+            interval_s: profile.get(&schema::PROBE_INTERVAL)?,
+            attempts: profile.get(&schema::ATTEMPTS)?,
+            trigger: profile.get(&schema::FAILURE_TRIGGER)?,
+        })
+    };
+    Ok(Reachability {
+        is_enforced: block.get(&schema::ENFORCEMENT)?,
+        hold_down: Duration::from_secs(block.get(&schema::HOLD_DOWN)?),
+        probes: each(
+            block.blocks(&schema::PROBE).filter(|it| is_enabled(it)),
+            profile,
+        )?,
+    })
+}

@@ -1,0 +1,225 @@
+//! Validates port forwards: each has a usable target, and no two match the same packets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::nat::{Prefixes, Taken, Use, is_unicast, taken_addresses};
+use super::references::{cite, resolve};
+use super::service::{Claim, claims};
+use super::service_route::has_family;
+use super::view::Router;
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::Fault;
+use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
+use crate::schema::nat::{INTERFACE_ADDRESS, NAT_TARGET, PORT_TARGET};
+use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
+use crate::valid::TransportProtocol;
+
+/// The public side of a forward.
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+enum Public<'a> {
+    Prefix(IpNet),
+    /// The DHCP lease of this interface.
+    Lease(&'a str),
+}
+
+/// `mapped` are the public prefixes of 1:1 mappings.
+pub(super) fn check(
+    authority: &Block,
+    router: &Router<'_>,
+    mapped: &Prefixes<'_>,
+    findings: &mut Findings,
+) {
+    let taken = taken_addresses(router);
+    let mut services: BTreeMap<&str, (&Block, Vec<&Block>)> = BTreeMap::new();
+    for route in router.block.blocks(&SERVICE_ROUTE) {
+        if let Some(service) = resolve(route, &SERVICE_NAME, (authority, &SERVICE)) {
+            check_target(route, service, &taken, findings);
+            services
+                .entry(service.key())
+                .or_insert((service, Vec::new()))
+                .1
+                .push(route);
+        }
+    }
+    let mut forwarded = Vec::new();
+    for (service, routes) in services
+        .values()
+        .filter(|(it, _)| it.peek(&SERVICE_ENABLED) == Some(true))
+    {
+        let is_forward = routes.iter().any(|it| it.has(&NAT_TARGET));
+        check_unmapped(service, is_forward, mapped, findings);
+        if is_forward {
+            let transports = claims(service);
+            for public in public_sides(router, service, routes, findings) {
+                forwarded.extend(transports.iter().map(|claim| (public, *claim, *service)));
+                if let Public::Prefix(prefix) = public
+                    && prefix.network() == prefix.broadcast()
+                    && let Some((usage @ (Use::Utility | Use::Broadcast), _)) =
+                        taken.get(&prefix.addr())
+                {
+                    findings.error(service.complain(
+                        format!("{} is {}", prefix.addr(), usage.as_str()),
+                        "forward ports of an address that moves with the active role",
+                    ));
+                }
+            }
+        }
+    }
+    check_overlaps(forwarded, findings);
+}
+
+fn check_target(route: &Block, service: &Block, taken: &Taken<'_>, findings: &mut Findings) {
+    if !route.has(&NAT_TARGET) && (route.has(&PORT_TARGET) || service.has(&INTERFACE_ADDRESS)) {
+        findings.error(route.complain(
+            "port-target and interface-address need a nat-target",
+            "add nat-target with the server's address",
+        ));
+    }
+    if let Some(target) = route.peek::<IpAddr>(&NAT_TARGET)
+        && (!is_unicast(target.into())
+            || taken
+                .get(&target)
+                .is_some_and(|(usage, _)| *usage != Use::Gateway))
+    {
+        findings.error(route.blame(
+            &NAT_TARGET,
+            "it is not the address of another host",
+            "type the server's address",
+        ));
+    }
+    let has_ports = |claim: &Option<Claim>| {
+        matches!(
+            claim,
+            Some((TransportProtocol::Tcp | TransportProtocol::Udp, ..))
+        )
+    };
+    if route.has(&PORT_TARGET) && !claims(service).iter().all(has_ports) {
+        findings.error(route.blame(
+            &PORT_TARGET,
+            format!("{} includes protocols without ports", cite(service)),
+            "limit the service to transport tcp or udp",
+        ));
+    }
+}
+
+/// A 1:1 mapping translates before policy, so no service sees its public addresses.
+fn check_unmapped(
+    service: &Block,
+    is_forward: bool,
+    mapped: &Prefixes<'_>,
+    findings: &mut Findings,
+) {
+    for prefix in service.all::<IpNet>(&SERVICE_ADDRESS).unwrap_or_default() {
+        if let Some((_, other)) = mapped
+            .overlapping(prefix)
+            .filter(|(remote, _)| remote.contains(&prefix))
+        {
+            let problem = service.complain(
+                format!(
+                    "{} translates {prefix} before any service matches",
+                    cite(other)
+                ),
+                "name the local address in the service",
+            );
+            if is_forward {
+                findings.error(problem);
+            } else {
+                findings.warning(problem);
+            }
+        }
+    }
+}
+
+/// The addresses of a forwarded service. Each needs a target of its family, and each target an address.
+fn public_sides<'a>(
+    router: &Router<'a>,
+    service: &Block,
+    deliveries: &[&Block],
+    findings: &mut Findings,
+) -> BTreeSet<Public<'a>> {
+    let target = |route: &Block| route.peek::<IpAddr>(&NAT_TARGET);
+    let is_served = |v4| {
+        deliveries
+            .iter()
+            .any(|it| target(it).is_none_or(|ip| ip.is_ipv4() == v4))
+    };
+    let is_ipv4 = |public: &Public<'_>| !matches!(public, Public::Prefix(IpNet::V6(_)));
+    let mut all = BTreeSet::new();
+    for prefix in service.all::<IpNet>(&SERVICE_ADDRESS).unwrap_or_default() {
+        all.insert(Public::Prefix(prefix));
+        if !is_served(prefix.addr().is_ipv4()) {
+            findings.error(service.complain(
+                format!("no nat-target has the address family of {prefix}"),
+                "add a service-route for it, or remove the address",
+            ));
+        }
+    }
+    for word in service.words(&INTERFACE_ADDRESS) {
+        let halves: Vec<_> = router
+            .nodes
+            .iter()
+            .filter_map(|node| node.interface(&word.text))
+            .collect();
+        if halves.is_empty() {
+            let fault = Fault::new(
+                format!(
+                    "router {} has no network-interface of this name",
+                    router.block.key()
+                ),
+                "type the name of the uplink",
+            );
+            findings.error(service.wrong(&INTERFACE_ADDRESS, word, fault));
+            return all;
+        }
+        for interface in halves {
+            let addresses = interface.addresses.iter().filter_map(|it| it.ip);
+            let is_leased = has_family(interface, true) && addresses.clone().all(|ip| ip.is_ipv6());
+            all.extend(addresses.map(|ip| Public::Prefix(ip.into())));
+            all.extend(is_leased.then_some(Public::Lease(interface.name)));
+        }
+    }
+    all.retain(|it| is_served(is_ipv4(it)));
+    for route in deliveries {
+        if target(route).is_some_and(|ip| all.iter().all(|it| is_ipv4(it) != ip.is_ipv4())) {
+            findings.error(route.blame(
+                &NAT_TARGET,
+                format!("{} has no address of this family", cite(service)),
+                "NAT does not translate between IPv4 and IPv6",
+            ));
+        }
+    }
+    all
+}
+
+/// Port ranges on one address must be disjoint. A forward of all ports gets those that no other one names.
+fn check_overlaps(mut all: Vec<(Public<'_>, Option<Claim>, &Block)>, findings: &mut Findings) {
+    all.sort_by_key(|(public, claim, service)| (*public, *claim, service.at));
+    let mut highest: BTreeMap<_, (u16, &Block)> = BTreeMap::new();
+    for (public, claim, service) in all {
+        let (first, last) = claim.map_or((0, u16::MAX), |(_, first, last)| (first, last));
+        let class = (public, claim.map(|(protocol, ..)| protocol), first == 0);
+        let (end, other) = highest.entry(class).or_insert((last, service));
+        if first <= *end && other.key() != service.key() {
+            let ports = if first == 0 {
+                "all ports".to_owned()
+            } else {
+                format!("port {first}")
+            };
+            let address = match public {
+                Public::Prefix(prefix) => prefix.to_string(),
+                Public::Lease(name) => name.to_owned(),
+            };
+            findings.error(service.complain(
+                format!("{} forwards {ports} of {address} already", cite(other)),
+                "give the two forwards different ports or addresses",
+            ));
+        }
+        if last > *end {
+            (*end, *other) = (last, service);
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Resolves names that refer to other entries, and names entries in messages.
+
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::{Branch, Fault, Leaf};
+
+/// The entry of `list` in `parent` that `block` names by `leaf`.
+pub(super) fn resolve<'a>(
+    block: &Block,
+    leaf: &'static Leaf,
+    (parent, list): (&'a Block, &'static Branch),
+) -> Option<&'a Block> {
+    parent.entry(list, core::slice::from_ref(block.words(leaf).next()?))
+}
+
+/// Reports each value of `leaf` that names no entry of `list` in `parent`.
+pub(super) fn check(
+    block: &Block,
+    leaf: &'static Leaf,
+    (parent, list): (&Block, &'static Branch),
+    findings: &mut Findings,
+) {
+    for word in block.words(leaf) {
+        if parent.entry(list, core::slice::from_ref(word)).is_none() {
+            let fault = Fault::new(
+                format!("there is no {} of this name", list.name),
+                "correct the name, or add the entry",
+            );
+            findings.error(block.wrong(leaf, word, fault));
+        }
+    }
+}
+
+/// Such as `service web (line 12)`, for the other party of a conflict.
+pub(super) fn cite(block: &Block) -> String {
+    let line = block
+        .at
+        .map(|at| format!(" (line {})", at.line))
+        .unwrap_or_default();
+    format!("{} {}{line}", block.branch.name, block.key())
+}

@@ -1,0 +1,139 @@
+//! Validates the ranks and probes of service-routes.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::nat::is_unicast;
+use super::references::{self, resolve};
+use super::service_route::has_paths;
+use super::view::Router;
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::Fault;
+use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, TENANT};
+use crate::schema::nat::NAT_TARGET;
+use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
+use crate::schema::service_path::{
+    PROBE, PROBE_ADDRESS, PROBE_PROFILE, PROFILE_NAME, REACHABILITY, ROUTE_PRIORITY, ROUTE_TENANT,
+    ROUTE_VECTOR, ROUTE_WEIGHT,
+};
+
+const MAX_PROBE_ADDRESSES: usize = 8;
+/// Bounds the probe rate and the size of the peer status message.
+const MAX_PROBED_ROUTES: usize = 256;
+
+pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findings) {
+    let (mut used, mut count) = (BTreeSet::new(), 0);
+    for route in router.block.blocks(&SERVICE_ROUTE) {
+        references::check(route, &ROUTE_TENANT, (authority, &TENANT), findings);
+        check_rank(route, findings);
+        let Some(detection) = route.block(&REACHABILITY) else {
+            continue;
+        };
+        count += 1;
+        if count == MAX_PROBED_ROUTES + 1 {
+            findings.error(detection.complain(
+                format!("a router probes at most {MAX_PROBED_ROUTES} service-routes"),
+                "merge services that use the same uplinks",
+            ));
+        }
+        if detection.block(&PROBE).is_none() {
+            findings.error(
+                detection.complain("it has no probe", "add a probe with an icmp-probe-profile"),
+            );
+        }
+        for probe in detection.blocks(&PROBE) {
+            references::check(
+                probe,
+                &PROFILE_NAME,
+                (router.block, &PROBE_PROFILE),
+                findings,
+            );
+            let Some(profile) = resolve(probe, &PROFILE_NAME, (router.block, &PROBE_PROFILE))
+            else {
+                continue;
+            };
+            used.insert(profile.key());
+            if shares_family(authority, route, profile) == Some(false) {
+                findings.error(probe.blame(
+                    &PROFILE_NAME,
+                    "it has no probe-address of the route's address family",
+                    "add one to the profile",
+                ));
+            }
+        }
+    }
+    for profile in router.block.blocks(&PROBE_PROFILE) {
+        check_addresses(router, profile, findings);
+        if !used.contains(profile.key()) {
+            findings.warning(profile.complain(
+                "it has no effect: no service-route names it",
+                "name it in reachability-detection, or remove it",
+            ));
+        }
+    }
+}
+
+fn check_rank(route: &Block, findings: &mut Findings) {
+    if route.has(&ROUTE_PRIORITY) && route.has(&ROUTE_VECTOR) {
+        findings.error(route.blame(
+            &ROUTE_VECTOR,
+            "the route has a priority already",
+            "keep one of the two",
+        ));
+    }
+    if has_paths(route) {
+        return;
+    }
+    let (reason, fix) = (
+        "it needs a route with a next-hop or a nat-target",
+        "remove it, or deliver the service by next-hop",
+    );
+    for leaf in [&ROUTE_PRIORITY, &ROUTE_VECTOR, &ROUTE_WEIGHT, &ROUTE_TENANT] {
+        if route.has(leaf) {
+            findings.error(route.blame(leaf, reason, fix));
+        }
+    }
+    if let Some(detection) = route.block(&REACHABILITY) {
+        findings.error(detection.complain(reason, fix));
+    }
+}
+
+/// `None` if a value is invalid, which is reported elsewhere.
+fn shares_family(authority: &Block, route: &Block, profile: &Block) -> Option<bool> {
+    let destinations: Vec<IpNet> = match route.peek::<IpAddr>(&NAT_TARGET) {
+        Some(target) => vec![target.into()],
+        None => resolve(route, &SERVICE_NAME, (authority, &SERVICE))?
+            .all(&SERVICE_ADDRESS)
+            .ok()?,
+    };
+    let probed: Vec<IpAddr> = profile.all(&PROBE_ADDRESS).ok()?;
+    Some(probed.iter().any(|ip| {
+        destinations
+            .iter()
+            .any(|it| it.addr().is_ipv4() == ip.is_ipv4())
+    }))
+}
+
+fn check_addresses(router: &Router<'_>, profile: &Block, findings: &mut Findings) {
+    if profile.words(&PROBE_ADDRESS).count() > MAX_PROBE_ADDRESSES {
+        findings.error(profile.complain(
+            format!("it has more than {MAX_PROBE_ADDRESSES} addresses"),
+            "remove some",
+        ));
+        return;
+    }
+    for word in profile.words(&PROBE_ADDRESS) {
+        if word.text.parse().is_ok_and(|ip: IpAddr| {
+            !is_unicast(ip.into()) || router.interfaces().any(|it| it.owns(ip))
+        }) {
+            let fault = Fault::new(
+                "it is not the address of another host",
+                "type a host that answers pings",
+            );
+            findings.error(profile.wrong(&PROBE_ADDRESS, word, fault));
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Port forwards, 1:1 NAT, pools and several routes for one service.
+
+use super::support::Site;
+
+/// The good site with a forward, a mapping, a pool and a probed route, and then `more`, whose lines end with `;`.
+fn site(more: &str) -> Site {
+    let base = "authority service web address 203.0.113.1; authority service web scope public;
+        authority service web transport tcp port-range 80 end-port 89;
+        R service-route web service-name web; R service-route web nat-target 192.0.2.80;
+        LAN bidirectional-nat 192.0.2.32/30 remote-ip 203.0.113.32/30;
+        R nat-pool p address-pool 203.0.113.16/30;
+        authority service far address 198.18.0.0/15; authority service far scope public;
+        R service-route far service-name far; R service-route far next-hop a wan source-nat-pool p;
+        R icmp-probe-profile q probe-address 198.18.0.1;
+        R service-route far reachability-detection probe q icmp-probe-profile q;";
+    let lines = base
+        .split(';')
+        .chain(more.split(';'))
+        .map(str::trim)
+        .filter(|it| !it.is_empty());
+    lines.fold(Site::good(), |site, line| match line.strip_prefix("LAN ") {
+        Some(rest) => site.on_both(&format!(
+            "device-interface lan network-interface lan {rest}"
+        )),
+        None => site.with(line),
+    })
+}
+
+fn forward(name: &str, public: &str, ports: &str) -> String {
+    format!(
+        "authority service {name} {public}; authority service {name} scope public; authority service {name} transport tcp {ports};
+        R service-route {name} service-name {name}; R service-route {name} nat-target 192.0.2.81;"
+    )
+}
+
+#[track_caller]
+fn refuses(more: &str, reason: &str) {
+    let found = site(more).validate().unwrap_err();
+    assert!(
+        found
+            .iter()
+            .any(|it| it.is_error() && it.at.is_some() && it.reason.contains(reason)),
+        "{found:#?}"
+    );
+}
+
+#[test]
+fn a_thousand_disjoint_forwards_and_a_default_server_are_valid() {
+    let many: String = (90..1090)
+        .map(|port| {
+            forward(
+                &format!("f{port}"),
+                "interface-address wan",
+                &format!("port-range {port}"),
+            )
+        })
+        .collect();
+    site(&(many + &forward("rest", "address 203.0.113.1", ""))).is_good();
+}
+
+#[test]
+fn conflicting_forwards_name_the_other_line() {
+    for (public, ports, reason) in [
+        (
+            "address 203.0.113.1",
+            "port-range 89 end-port 95",
+            "service web (line 40) forwards port 89",
+        ),
+        (
+            "interface-address wan",
+            "port-range 85",
+            "service web (line 40) forwards port 85",
+        ),
+        (
+            "address 203.0.113.33",
+            "",
+            "bidirectional-nat 192.0.2.32/30 (line",
+        ),
+        ("address 203.0.113.2", "", "a utility address"),
+        (
+            "address 2001:db8::1",
+            "",
+            "no nat-target has the address family",
+        ),
+        (
+            "interface-address nowhere",
+            "",
+            "no network-interface of this name",
+        ),
+    ] {
+        refuses(&forward("x", public, ports), reason);
+    }
+}
+
+#[test]
+fn a_target_is_another_host_and_port_target_needs_ports() {
+    for target in ["192.0.2.1", "192.0.2.255", "0.0.0.0", "233.252.0.1"] {
+        refuses(
+            &format!("R service-route x service-name web; R service-route x nat-target {target}"),
+            "not the address of another host",
+        );
+    }
+    refuses("R service-route far port-target 80", "need a nat-target");
+    refuses(
+        "R service-route web port-target 80; authority service web transport icmp",
+        "protocols without ports",
+    );
+}
+
+#[test]
+fn pools_and_mappings_use_each_address_once() {
+    refuses(
+        "R nat-pool x address-pool 203.0.113.16/28",
+        "of address-pool 203.0.113.16/30 (line",
+    );
+    refuses(
+        "R nat-pool x address-pool 203.0.113.1",
+        "an interface address",
+    );
+    refuses(
+        "R nat-pool x address-pool 203.0.113.0/30 pool-type dynamic",
+        "a utility address",
+    );
+    refuses(
+        "R nat-pool x address-pool 2001:db8::/32 pool-type dynamic",
+        "more than 256 addresses",
+    );
+    refuses(
+        "R nat-pool x address-pool 0.0.0.0/0",
+        "not routable unicast",
+    );
+    refuses(
+        "R nat-pool p address-pool 203.0.113.20",
+        "serves all other tenants already",
+    );
+    refuses(
+        "LAN egress-source-nat-pool p; LAN source-nat true",
+        "has source-nat already",
+    );
+    refuses("LAN egress-source-nat-pool x", "there is no nat-pool");
+    for (local, remote, reason) in [
+        (33, "40", "overlaps 192.0.2.32/30"),
+        (40, "35", "overlaps 203.0.113.32/30"),
+        (40, "17", "of address-pool"),
+        (40, "40/30", "in length"),
+    ] {
+        refuses(
+            &format!("LAN bidirectional-nat 192.0.2.{local} remote-ip 203.0.113.{remote}"),
+            reason,
+        );
+    }
+}
+
+#[test]
+fn ranks_and_probes_are_refused_where_they_would_have_no_effect() {
+    refuses(
+        "R service-route internet weight 2",
+        "needs a route with a next-hop",
+    );
+    refuses(
+        "R service-route far priority 1; R service-route far vector v",
+        "has a priority already",
+    );
+    refuses("R service-route far tenant x", "there is no tenant");
+    refuses(
+        "R service-route web reachability-detection hold-down 1",
+        "it has no probe",
+    );
+    let probe = "R service-route far reachability-detection probe x icmp-probe-profile x";
+    refuses(probe, "there is no icmp-probe-profile");
+    refuses(
+        &format!("{probe}; R icmp-probe-profile x probe-address 2001:db8::1"),
+        "address family",
+    );
+}
+
+#[test]
+fn a_second_route_needs_version_16() {
+    let mut site = Site::good().without("R service-route internet");
+    for name in ["one", "two"] {
+        for line in ["service-name internet", "next-hop a wan", "next-hop b wan"] {
+            site = site.with(&format!("R service-route {name} {line}"));
+        }
+    }
+    site.needs_v16("several routes");
+}
