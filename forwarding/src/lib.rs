@@ -29,7 +29,8 @@
 //! | `worker` | Packet threads (session processors) and the neighbour actor |
 //! | `control` | Startup, reconfiguration and [`Handle`] |
 //!
-//! A packet of a known session causes no allocation, and takes no lock except a read lock while NAT ports are shared.
+//! A packet of a known session causes no allocation, and takes no lock except a read lock while NAT ports are shared or
+//! steering has aliases.
 //! Every drop has a
 //! [`types::DropReason`]. The crate is independent of VRRP and Raft: workers load the epoch gate
 //! once per batch to learn whether this node forwards, and a takeover needs nothing else.
@@ -76,7 +77,7 @@ pub use model::error::ReconfigureError;
 pub use model::error::{StartError, Stopped};
 pub use model::event::Event;
 pub use model::plan::{FastPathPreference, InterfacePlan, Plan};
-pub use model::routing::{NextHops, Routing, Speaker};
+pub use model::routing::{NextHops, ProbeResult, ProbeTarget, Routing, Speaker};
 pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;
 pub use neighbors::table::NeighborKey;

@@ -47,6 +47,7 @@ use crate::status::platform::answer_platform;
 use crate::status::redundancy::answer_redundancy_groups;
 use crate::status::routes::read_routes;
 use crate::status::routing::answer_routing;
+use crate::status::service_paths::answer_service_paths;
 use crate::status::sessions::answer_sessions;
 use crate::status::stats::answer_stats;
 use crate::status::threads::answer_processors;
@@ -216,6 +217,10 @@ impl ops::Node for Api {
 
     fn processors(&self) -> Answer<'_, ProcessorsReply> {
         Box::pin(async { Ok(answer_processors(&self.view)) })
+    }
+
+    fn service_paths(&self) -> Answer<'_, proto::ops::ServicePathsReply> {
+        Box::pin(async { Ok(answer_service_paths(&self.view)) })
     }
 
     fn peers(&self) -> Answer<'_, PeersReply> {

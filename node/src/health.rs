@@ -111,6 +111,8 @@ struct PollState {
     heard_at: Option<Instant>,
     /// What the other node was told first of all: role, links, and which of them lead nowhere.
     posted: Option<(NodeRole, [Vec<Name>; 3])>,
+    /// The failed paths in that message.
+    posted_paths: Vec<u64>,
     /// When hosts were last told who has the virtual addresses, because somebody else had said so.
     defended_at: Option<Instant>,
     /// When that was last written into the log.
@@ -297,7 +299,8 @@ impl PollState {
             &facts.interfaces_reached,
         ];
         let now = (facts.role, links.map(Clone::clone));
-        self.posted.replace(now.clone()) != Some(now)
+        let paths = std::mem::replace(&mut self.posted_paths, facts.traffic.failed_paths.clone());
+        self.posted.replace(now.clone()) != Some(now) || paths != self.posted_paths
     }
 
     fn hear(&mut self, redundancy: Option<&vrrp::GroupStatus>, now: Instant) {

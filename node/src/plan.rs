@@ -17,12 +17,14 @@ pub(crate) mod cluster;
 pub(crate) mod forwarding;
 pub(crate) mod host_services;
 pub(crate) mod management;
+pub(crate) mod nat;
 pub(crate) mod neighbors;
 mod peers;
 mod policy;
 pub(crate) mod redundancy;
 pub(crate) mod router_advertisements;
 pub(crate) mod routes;
+pub(crate) mod service_routes;
 mod virtual_routers;
 
 use config::valid::{DeviceInterface, Node, Router, Valid};

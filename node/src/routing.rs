@@ -13,7 +13,10 @@
 pub(crate) mod convergence;
 mod local;
 mod next_hops;
+mod peer_failures;
+mod reachability;
 mod replica;
+pub(crate) mod service_paths;
 mod updates;
 mod view;
 
@@ -161,7 +164,7 @@ impl Router {
         if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
             self.intent = Arc::new(Intent::of(router, node));
             self.next_hops
-                .configure(&self.intent, running.valid.authority(), router, &node.name);
+                .configure(&self.intent, running.valid.authority(), router, node);
         }
     }
 

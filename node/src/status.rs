@@ -19,6 +19,7 @@ pub(crate) mod readings;
 pub(crate) mod redundancy;
 pub(crate) mod routes;
 pub(crate) mod routing;
+pub(crate) mod service_paths;
 pub(crate) mod sessions;
 pub(crate) mod stats;
 pub(crate) mod tables;

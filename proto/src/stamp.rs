@@ -65,6 +65,7 @@ stamped!(
     DhcpReply,
     NeighborsReply,
     PeersReply,
+    ServicePathsReply,
     PlatformReply,
     ProcessorsReply,
     RedundancyGroupsReply,

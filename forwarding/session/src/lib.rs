@@ -19,6 +19,6 @@ pub use id::SessionIds;
 pub use policy::{Ingress, Policy, PolicyInput, Route, Verdict};
 pub use table::{
     Held, Hit, Installed, NewSession, Repair, Repaired, Session, Share, Shortage, Slot, Stamp,
-    Table, Touched, Traffic,
+    Table, Touched, Traffic, Translation,
 };
 pub use tcp_state::Segment;

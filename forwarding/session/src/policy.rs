@@ -9,6 +9,8 @@
 
 mod access;
 mod input;
+mod nat_rules;
+mod routes;
 mod services;
 mod tenants;
 
@@ -18,9 +20,11 @@ use types::{DropReason, FlowKey, Giid, Name, Protocol};
 
 pub use access::Access;
 pub use input::{
-    AccessRule, DefaultTimeouts, MemberInput, NextHop, PolicyInput, Route, Scope, ServiceInput,
+    AccessRule, DefaultTimeouts, MemberInput, PolicyInput, Route, Scope, ServiceInput,
     SessionTypeInput, TenantInput, Timeouts, Transport, TransportEnforcement,
 };
+pub use nat_rules::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
+pub use routes::{Egress, NextHop, PathId, RouteSet, ServiceRoute};
 
 use services::{Service, Services};
 use tenants::Tenants;
@@ -64,6 +68,7 @@ pub struct Policy {
     tenants: Tenants,
     session_types: Vec<SessionTypeInput>,
     defaults: DefaultTimeouts,
+    nat: NatRules,
 }
 
 impl Policy {
@@ -74,7 +79,45 @@ impl Policy {
             tenants: Tenants::new(&input.tenants),
             session_types: input.session_types,
             defaults: input.default_timeouts,
+            nat: NatRules::default(),
         }
+    }
+
+    /// Adds the NAT rules of the interfaces.
+    #[must_use]
+    pub fn with_nat(self, nat: NatRules) -> Self {
+        Self { nat, ..self }
+    }
+
+    /// The NAT rules of the interfaces.
+    pub const fn nat(&self) -> &NatRules {
+        &self.nat
+    }
+
+    /// The routes of the service that matches the destination of `key`, whatever its access policy.
+    pub fn routes_to(&self, key: &FlowKey) -> Option<&RouteSet> {
+        match &self
+            .services
+            .find(key.dst.ip, key.protocol, key.dst.port)?
+            .route
+        {
+            Route::Hops(routes) => Some(routes),
+            Route::Learned | Route::Peers(_) => None,
+        }
+    }
+
+    /// Whether a port forward matches the destination of `key`, whatever its access policy.
+    pub fn is_forwarded(&self, key: &FlowKey) -> bool {
+        self.services
+            .forwarded_width(key.protocol, key.dst)
+            .is_some()
+    }
+
+    /// Whether source NAT should leave this port to a port forward. A forward of all ports reserves none.
+    pub fn is_reserved(&self, protocol: Protocol, public: types::Endpoint) -> bool {
+        self.services
+            .forwarded_width(protocol, public)
+            .is_some_and(|width| width < u16::MAX - 1)
     }
 
     /// Decides about the first packet of a session, from the key it arrived with.

@@ -28,6 +28,7 @@ mod removal;
 mod session;
 mod tombstones;
 mod traffic_scan;
+mod translation;
 
 use types::{
     Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId,
@@ -48,6 +49,7 @@ pub use offload::{EvictedFlow, OffloadUsage};
 pub use peered::Peered;
 pub use session::{Hops, NewSession, Session};
 pub use traffic_scan::Traffic;
+pub use translation::Translation;
 
 use accounting::Accounting;
 use changes::Changes;

@@ -45,7 +45,8 @@ impl ReplicationHandle<'_> {
             match &change {
                 SessionChange::Put(record) => {
                     let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) = steering.shard(&record.context(), Arrival::Inside);
+                    let ShardIndex(owner) =
+                        steering.shard(&session::Translation::of(record).inside, Arrival::Inside);
                     if let Some((_, batch)) = batches.get_mut(owner) {
                         batch.push(change);
                     }
@@ -140,7 +141,8 @@ impl ReplicationHandle<'_> {
                     ..
                 } => {
                     let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) = steering.shard(&record.context(), Arrival::Inside);
+                    let ShardIndex(owner) =
+                        steering.shard(&session::Translation::of(record).inside, Arrival::Inside);
                     if let Some(batch) = by_shard.get_mut(owner) {
                         batch.push(repair);
                     }

@@ -1,13 +1,13 @@
 //! Publishes routes to the workers and reads the FIB.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fib::Fib;
 use types::Hop;
 
 use crate::control::context::Context;
-use crate::model::routing::Routing;
+use crate::model::routing::{ProbeResult, ProbeTarget, Routing};
 
 /// Publishes and reads the dynamic routing state.
 #[derive(Clone, Copy)]
@@ -28,6 +28,16 @@ impl RoutesHandle<'_> {
     #[must_use]
     pub fn silent_gateways(self) -> BTreeSet<Hop> {
         self.0.shared.silent_gateways.lock().clone()
+    }
+
+    /// The probed gateways that answered their last probe.
+    pub fn answering_gateways(self) -> BTreeSet<Hop> {
+        self.0.shared.answering_gateways.lock().clone()
+    }
+
+    /// The results for those probe targets that this node can ping in its current role.
+    pub fn probe_results(self) -> BTreeMap<ProbeTarget, ProbeResult> {
+        self.0.shared.path_probes.lock().results()
     }
 
     /// The routes in force: those of the plan, and those of the moment.

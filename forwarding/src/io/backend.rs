@@ -112,7 +112,7 @@ pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
         .iter()
         .flat_map(|address| [Some(address.ip), address.utility])
         .flatten();
-    for address in addresses {
+    for address in addresses.chain(plan.nat_addresses.iter().copied()) {
         if let IpAddr::V6(v6) = address {
             macs.push(MacAddr::multicast_v6(solicited_node(v6)));
             macs.push(all_nodes);

@@ -76,6 +76,8 @@ pub struct InterfacePlan {
     pub tenant: Option<Name>,
     /// Sessions that leave here get one of its addresses as source.
     pub source_nat: bool,
+    /// NAT addresses on its link that are not in `addresses`. They are announced, and their solicited-node groups joined.
+    pub nat_addresses: Vec<IpAddr>,
 }
 
 impl Default for InterfacePlan {
@@ -95,6 +97,7 @@ impl Default for InterfacePlan {
             mtu: 1500,
             tenant: None,
             source_nat: false,
+            nat_addresses: Vec::new(),
         }
     }
 }
@@ -170,6 +173,7 @@ impl Topology {
                 insert_own(&mut own, interface, port, address);
                 broadcasts.extend(broadcast_of(address));
             }
+            insert_pool_addresses(&mut own, &plan, interface, port);
             interfaces.push(Interface {
                 plan: interface.clone(),
                 mac: *mac,
@@ -223,6 +227,11 @@ impl Topology {
         self.broadcasts.contains(&address)
     }
 
+    /// Whether sessions that leave by `interface` get its address or one of a pool.
+    pub fn translates(&self, interface: &Interface) -> bool {
+        interface.plan.source_nat || self.plan.policy.nat().has_pool(interface.plan.giid)
+    }
+
     /// All addresses that sessions are translated to.
     pub fn translated_addresses(&self) -> impl Iterator<Item = IpAddr> + '_ {
         self.own
@@ -237,6 +246,28 @@ fn broadcast_of(address: &InterfaceAddress) -> Option<Ipv4Addr> {
     match address.subnet()?.broadcast() {
         IpAddr::V4(broadcast) if address.prefix_len < 31 => Some(broadcast),
         IpAddr::V4(_) | IpAddr::V6(_) => None,
+    }
+}
+
+/// The addresses of dynamic pools behave like an interface's source NAT address.
+fn insert_pool_addresses(
+    own: &mut HashMap<IpAddr, Own>,
+    plan: &Plan,
+    interface: &InterfacePlan,
+    port: PortIndex,
+) {
+    let dynamic = plan
+        .policy
+        .nat()
+        .pool_entries(interface.giid)
+        .filter(|it| it.is_dynamic);
+    for address in dynamic.flat_map(|it| session::policy::addresses_of(it.prefix)) {
+        let virtual_address = Own {
+            port,
+            role: OwnRole::Virtual,
+            translated: true,
+        };
+        own.entry(address).or_insert(virtual_address).translated = true;
     }
 }
 

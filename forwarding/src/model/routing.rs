@@ -1,11 +1,12 @@
 //! State that changes without a commit: dynamic routes, next-hop liveness and routing protocol
 //! neighbours. It is replaced atomically and read once per batch.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use fib::Fib;
+use session::policy::{PathId, ServiceRoute};
 use types::{FlowKey, Giid, Hop, Protocol};
 use wire::{IpPacket, Payload};
 
@@ -69,6 +70,28 @@ pub struct NextHops {
     pub links_down: BTreeSet<Giid>,
     /// The configured routes whose next hops are live.
     pub live_routes: Fib,
+    /// The addresses to ping, with the seconds between two probes; see [`crate::RoutesHandle::probe_results`].
+    pub probe_targets: BTreeMap<ProbeTarget, u16>,
+    /// Service paths that fail their reachability probes.
+    pub failed_paths: BTreeSet<PathId>,
+}
+
+/// An address that is pinged through one next hop.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct ProbeTarget {
+    /// The destination of the echo requests.
+    pub address: IpAddr,
+    /// Their next hop.
+    pub hop: Hop,
+}
+
+/// What this node's probes of one target have found.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct ProbeResult {
+    /// Unanswered probes since the last reply.
+    pub misses: u8,
+    /// The round-trip time of the last reply; `None` before the first.
+    pub round_trip: Option<core::time::Duration>,
 }
 
 impl NextHops {
@@ -76,6 +99,13 @@ impl NextHops {
     #[must_use]
     pub fn is_live(&self, hop: Hop) -> bool {
         !self.links_down.contains(&hop.interface) && !self.dead.contains(&hop)
+    }
+
+    /// Whether `hop` is live and passes the probes of `route`.
+    #[must_use]
+    pub fn is_path_live(&self, route: &ServiceRoute, hop: Hop) -> bool {
+        self.is_live(hop)
+            && (self.failed_paths.is_empty() || !self.failed_paths.contains(&route.path_id(hop)))
     }
 }
 
@@ -85,11 +115,15 @@ impl PartialEq for NextHops {
             &self.probed,
             &self.dead,
             &self.links_down,
+            &self.probe_targets,
+            &self.failed_paths,
             self.live_routes.checksum(),
         ) == (
             &other.probed,
             &other.dead,
             &other.links_down,
+            &other.probe_targets,
+            &other.failed_paths,
             other.live_routes.checksum(),
         )
     }

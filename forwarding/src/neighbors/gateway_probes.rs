@@ -15,12 +15,23 @@ pub(crate) struct GatewayProbes(BTreeMap<Hop, u8>);
 
 impl GatewayProbes {
     pub(crate) fn answered(&mut self, gateway: Hop) {
-        self.0.remove(&gateway);
+        if let Some(sent) = self.0.get_mut(&gateway) {
+            *sent = 0;
+        }
+    }
+
+    /// The gateways that answered the last round of probes.
+    pub(crate) fn answering(&self) -> BTreeSet<Hop> {
+        self.0
+            .iter()
+            .filter(|(_, sent)| **sent == 0)
+            .map(|(hop, _)| *hop)
+            .collect()
     }
 
     /// Whether `gateway` answered its last probe.
     pub(crate) fn is_answering(&self, gateway: Hop) -> bool {
-        !self.0.contains_key(&gateway)
+        self.0.get(&gateway).is_none_or(|sent| *sent == 0)
     }
 
     /// Records one round of probes, forgets other gateways, and returns the silent ones.

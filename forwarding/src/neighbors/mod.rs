@@ -4,4 +4,6 @@ pub(crate) mod advertiser;
 pub(crate) mod conflicts;
 pub(crate) mod gateway_probes;
 pub(crate) mod multicast;
+pub(crate) mod nat_addresses;
+pub(crate) mod path_probes;
 pub(crate) mod table;

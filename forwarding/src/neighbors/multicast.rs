@@ -81,6 +81,7 @@ fn groups(interface: &Interface) -> BTreeSet<IpAddr> {
         .iter()
         .flat_map(|it| [Some(it.ip), it.utility])
         .flatten()
+        .chain(interface.plan.nat_addresses.iter().copied())
     {
         match address {
             IpAddr::V4(_) => groups.extend(ROUTER_GROUPS.map(|it| IpAddr::from([224, 0, 0, it]))),

@@ -144,9 +144,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// The MAC address that answers for `address` on this interface now, if any does.
     fn answering_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
-        let own = self.env.topology.own_on(interface, address)?;
-        let here = self.shows(interface, own);
-        here.then(|| interface.mac_for(own.role, address))
+        match self.env.topology.own_on(interface, address) {
+            Some(own) if self.shows(interface, own) => Some(interface.mac_for(own.role, address)),
+            Some(_) | None => self.env.proxy_mac(interface, address),
+        }
     }
 
     /// Somebody says that it has `address`. Where this node answers for that as the active one, it matters.

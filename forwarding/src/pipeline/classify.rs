@@ -19,6 +19,7 @@ use super::ingress::check_martian;
 use super::{Packet, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::outbox::{Outbox, QueuedFrame, Stage};
+use crate::state::steering::Arrival;
 use crate::stats::sessions::{Setup, Transport};
 
 /// How a session's packets arrive and leave.
@@ -31,11 +32,11 @@ pub(super) struct Wiring {
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Opens the session that this packet begins; `None` when it has to wait for that.
+    /// Opens the session that this packet begins; `None` if the packet was queued, here or for another shard.
     pub(super) fn open(
         &mut self,
         interface: &Interface,
-        packet: &Packet<'_>,
+        packet: &mut Packet<'_>,
         key: &FlowKey,
         segment: Option<Segment>,
     ) -> Result<Option<Hit>, DropReason> {
@@ -45,6 +46,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MartianSource);
         }
         let decision = env.decide(interface, key);
+        if let Ok(SessionDecision { path: Ok(path), .. }) = &decision
+            && self.hand_to_owner(packet, key, path.destination)?
+        {
+            return Ok(None);
+        }
         let is_one_armed = decision.as_ref().is_ok_and(SessionDecision::is_one_armed);
         check_opener(packet, is_one_armed)?;
         let SessionDecision {
@@ -71,25 +77,48 @@ impl<O: Outbox> Pipeline<'_, O> {
             if matches!(path, Err(DropReason::NoRoute)) {
                 self.send_icmp_error(packet, Cause::NoRoute);
             }
-            let SessionPath { hops, external } = path?;
-            self.check_limits(key)?;
-            let source = match external {
-                Some(external) => self.map_source(key, external)?,
-                None => key.src,
-            };
-            Wiring {
-                ingress: interface.plan.giid,
-                forward: *key,
-                reverse: answers(key, source),
-                hops,
-                peering: None,
-            }
+            self.wire_locally(interface, key, path?)?
         };
         let slot = self.establish(wiring, &verdict, segment)?;
         Ok(Some(Hit {
             slot,
             direction: Direction::Forward,
         }))
+    }
+
+    /// With destination NAT, only the decision tells which shard owns a new flow. Returns whether that is another one.
+    fn hand_to_owner(
+        &mut self,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+        dst: Endpoint,
+    ) -> Result<bool, DropReason> {
+        if dst == key.dst {
+            return Ok(false);
+        }
+        let owner = self
+            .env
+            .shared
+            .steering
+            .shard(&FlowKey { dst, ..*key }, Arrival::Inside);
+        Ok(self.give(owner, packet, Stage::Home(*key))?.is_some())
+    }
+
+    /// Allocates the translation of a session that involves no peer.
+    fn wire_locally(
+        &mut self,
+        interface: &Interface,
+        key: &FlowKey,
+        path: SessionPath,
+    ) -> Result<Wiring, DropReason> {
+        self.check_limits(key)?;
+        Ok(Wiring {
+            ingress: interface.plan.giid,
+            forward: *key,
+            reverse: self.translate(key, path)?,
+            hops: path.hops,
+            peering: None,
+        })
     }
 
     /// Puts a session into the table. If that refuses, the mapping of its source is given back.
@@ -99,11 +128,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         verdict: &Verdict<'_>,
         segment: Option<Segment>,
     ) -> Result<Slot, DropReason> {
-        let mapping = match wiring.peering.as_deref() {
+        let original = match wiring.peering.as_deref() {
             None => Some(wiring.forward),
             Some(peering) => (peering.end == End::Responder).then_some(peering.context),
         };
-        let source = wiring.reverse.dst;
         let context = wiring.peering.as_deref().map(|it| it.context);
         let protocol = context.unwrap_or(wiring.forward).protocol;
         let new = NewSession {
@@ -121,12 +149,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             peering: wiring.peering,
         };
         let opened = self.state.table.open(new, self.env.now);
-        match (opened, mapping) {
+        match (opened, original) {
             (Ok(_), _) => {
                 self.env.counters.opened.add(1);
                 self.note_setup(protocol, true);
             }
-            (Err(_), Some(inside)) => self.unmap_source(&inside, source),
+            (Err(_), Some(key)) => self.untranslate(key, wiring.reverse),
             (Err(_), None) => {}
         }
         opened

@@ -2,9 +2,10 @@
 
 use std::net::IpAddr;
 
+use session::policy::{Egress, NatPool};
 use session::table::Hops;
-use session::{Ingress, Route, Verdict};
-use types::{DropReason, FlowKey, GroupId, Hop};
+use session::{Ingress, Route, Session, Verdict};
+use types::{DropReason, Endpoint, FlowKey, GroupId, Hop};
 
 use crate::model::plan::Interface;
 use crate::state::env::Env;
@@ -18,18 +19,24 @@ pub(super) struct SessionDecision<'a> {
     pub(super) path: Result<SessionPath, DropReason>,
 }
 
-/// Where both directions leave, and the source NAT address.
+/// Where both directions leave, and how they are translated.
 #[derive(Clone, Copy)]
 pub(super) struct SessionPath {
     pub(super) hops: Hops,
+    /// The source NAT address.
     pub(super) external: Option<IpAddr>,
+    /// The destination after translation.
+    pub(super) destination: Endpoint,
+    /// No failure of the forward path is known.
+    pub(super) is_live: bool,
 }
 
 impl SessionDecision<'_> {
-    /// Whether both ends are behind one interface, so that the other direction may bypass the router.
+    /// Whether both ends are behind one interface and untranslated, so that the other direction may bypass the router.
     pub(super) fn is_one_armed(&self) -> bool {
-        self.path
-            .is_ok_and(|it| it.hops.forward.interface == it.hops.reverse.interface)
+        self.path.is_ok_and(|it| {
+            it.hops.forward.interface == it.hops.reverse.interface && it.external.is_none()
+        })
     }
 }
 
@@ -40,33 +47,106 @@ impl Env {
         interface: &'a Interface,
         key: &FlowKey,
     ) -> Result<SessionDecision<'a>, DropReason> {
-        let verdict = self
-            .topology
-            .plan
-            .policy
-            .classify(&ingress(interface), key)?;
-        let forward = self.forward_hop(&verdict, key);
-        let path = forward.ok_or(DropReason::NoRoute).and_then(|forward| {
-            if self.topology.is_broadcast(forward.neighbor) {
-                return Err(DropReason::Multicast);
-            }
-            let hops = Hops {
-                forward,
-                reverse: self.return_hop(interface, key)?,
-            };
-            if self.is_relay(interface, key, &verdict, hops) {
-                return Err(DropReason::RelayDenied);
-            }
-            Ok(SessionPath {
-                hops,
-                external: self.external(&verdict, forward)?,
-            })
-        });
+        self.decide_for(interface, key, None)
+    }
+
+    /// [`Env::decide`], where load sharing prefers the path of the flow's `session`.
+    pub(super) fn decide_for<'a>(
+        &'a self,
+        interface: &'a Interface,
+        key: &FlowKey,
+        session: Option<&Session>,
+    ) -> Result<SessionDecision<'a>, DropReason> {
+        let policy = &self.topology.plan.policy;
+        // Policy sees the local address of a 1:1 mapping. Otherwise access to the Internet would include the mapped hosts.
+        let mapped = policy.nat().to_local(key.dst.ip);
+        let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
+        let classified = FlowKey { dst, ..*key };
+        let verdict = policy.classify(&ingress(interface), &classified)?;
+        let egress = self.egress(&verdict, &classified, session);
+        if let Some((inner, _)) = mapped
+            && (matches!(verdict.route, Route::Peers(_))
+                || egress.is_some_and(|it| it.hop.interface != inner))
+        {
+            return Err(DropReason::NoService);
+        }
         Ok(SessionDecision {
             verdict,
-            group: forward.map(|hop| self.group_of(hop)),
-            path,
+            group: egress.map(|it| self.group_of(it.hop)),
+            path: egress
+                .ok_or(DropReason::NoRoute)
+                .and_then(|it| self.session_path(interface, key, &verdict, it)),
         })
+    }
+
+    /// Adds the return path and source NAT to `egress`.
+    fn session_path(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+        verdict: &Verdict<'_>,
+        egress: Egress<'_>,
+    ) -> Result<SessionPath, DropReason> {
+        let Egress {
+            hop: forward,
+            destination,
+            pool,
+            is_live,
+        } = egress;
+        let (rules, ingress) = (self.topology.plan.policy.nat(), interface.plan.giid);
+        if self.topology.is_broadcast(forward.neighbor) {
+            return Err(DropReason::Multicast);
+        }
+        let is_redirected = destination != key.dst;
+        // No host has a NAT address, and a 1:1 prefix may include the router's own address.
+        let is_hostless = match self.topology.own(destination.ip) {
+            Some(_) => is_redirected,
+            None => rules.is_proxied(forward.interface, destination.ip),
+        };
+        if is_hostless {
+            return Err(DropReason::UnsolicitedInbound);
+        }
+        let is_pinned =
+            is_redirected || self.is_multi_wan(ingress) && !self.is_uplink(forward.interface);
+        let reverse = if is_pinned {
+            self.reply_hop(interface, key)?
+        } else {
+            self.return_hop(interface, key)?
+        };
+        let hops = Hops { forward, reverse };
+        if !is_redirected && self.is_relay(interface, key, verdict, hops) {
+            return Err(DropReason::RelayDenied);
+        }
+        let external = match rules.to_remote(ingress, forward.interface, key.src.ip) {
+            Some(remote) => Some(remote),
+            None => self.external(verdict, (forward, pool), key)?,
+        };
+        // Reflection: without source NAT the server would answer the client directly (RFC 5382 REQ-8).
+        let reflected = (is_redirected && forward.interface == ingress).then_some(key.dst.ip);
+        Ok(SessionPath {
+            hops,
+            external: external.or(reflected),
+            destination,
+            is_live,
+        })
+    }
+
+    /// The next hop and source NAT address of a session from an SVR peer, which allows only NAT from port blocks.
+    pub(super) fn peer_egress(
+        &self,
+        verdict: &Verdict<'_>,
+        key: &FlowKey,
+        session: Option<&Session>,
+    ) -> Result<(Hop, Option<IpAddr>), DropReason> {
+        let egress = self
+            .egress(verdict, key, session)
+            .filter(|it| it.destination == key.dst)
+            .ok_or(DropReason::NoRoute)?;
+        let external = self.external(verdict, (egress.hop, egress.pool), key)?;
+        if external.is_some_and(|it| !self.shared.steering.has_port_blocks(it)) {
+            return Err(DropReason::NatNoAddress);
+        }
+        Ok((egress.hop, external))
     }
 
     /// The group of sessions that leave by `forward`.
@@ -75,116 +155,34 @@ impl Env {
         egress.map_or(GroupId::First, |egress| egress.plan.group)
     }
 
-    /// The source NAT address of a session that leaves by `hop`, if it is translated.
-    pub(super) fn external(
+    /// The source NAT address: from the next hop's pool, the interface's pool, or the interface.
+    fn external(
         &self,
         verdict: &Verdict<'_>,
-        hop: Hop,
+        (hop, pool): (Hop, Option<&NatPool>),
+        key: &FlowKey,
     ) -> Result<Option<IpAddr>, DropReason> {
         let egress = self
             .topology
             .by_giid(hop.interface)
             .ok_or(DropReason::NoRoute)?;
-        if !(verdict.source_nat && egress.plan.source_nat) {
+        if !verdict.source_nat {
             return Ok(None);
         }
-        let address = egress
-            .source_for(hop.neighbor)
-            .ok_or(DropReason::NatNoAddress)?;
-        Ok(Some(address.ip))
-    }
-
-    /// The first live next hop of the service-route or the FIB. If all are dead it is the first one, in case a probe is wrong.
-    pub(super) fn forward_hop(&self, verdict: &Verdict<'_>, key: &FlowKey) -> Option<Hop> {
-        let is_ours = |interface| self.topology.by_giid(interface).is_some();
-        match verdict.route {
-            Route::Hops(hops) => hops
-                .iter()
-                .filter(|hop| is_ours(hop.interface))
-                .map(|hop| Hop {
-                    interface: hop.interface,
-                    neighbor: hop.neighbor(key.dst.ip),
-                })
-                .min_by_key(|hop| !self.routing.next_hops.is_live(*hop)),
-            Route::Learned => self.route(key.dst.ip, key, is_ours),
-            Route::Peers(_) => None,
-        }
-    }
-
-    /// The route back to the source through the ingress interface: the strict reverse path check of RFC 3704.
-    pub(super) fn reverse_hop(
-        &self,
-        interface: &Interface,
-        key: &FlowKey,
-    ) -> Result<Hop, DropReason> {
-        let hop = self.route(key.src.ip, key, |giid| giid == interface.plan.giid);
-        hop.ok_or(DropReason::MartianSource)
-    }
-
-    /// The route back to the source, through the ingress interface or an equivalent one.
-    pub(super) fn return_hop(
-        &self,
-        interface: &Interface,
-        key: &FlowKey,
-    ) -> Result<Hop, DropReason> {
-        self.reverse_hop(interface, key).or_else(|reason| {
-            let is_equivalent = |giid| {
-                self.topology
-                    .by_giid(giid)
-                    .is_some_and(|other| self.are_equivalent(interface, other, key.src.ip))
-            };
-            let hop = self.route(key.src.ip, key, is_equivalent);
-            // A host of a connected subnet cannot be behind another interface.
-            hop.filter(|hop| hop.neighbor != key.src.ip).ok_or(reason)
-        })
-    }
-
-    /// Whether `source` gains no access by arriving on `one` instead of `other`.
-    fn are_equivalent(&self, one: &Interface, other: &Interface, source: IpAddr) -> bool {
-        let policy = &self.topology.plan.policy;
-        let tenant = policy.tenant(&ingress(one), source);
-        let is_internet = || {
-            let route = self
-                .topology
-                .plan
-                .fib
-                .lookup_with(&self.routing.fib, source);
-            route.is_some_and(|it| it.prefix.prefix_len() == 0)
+        let rules = self.topology.plan.policy.nat().interface(hop.interface);
+        let address = match pool.or_else(|| rules?.default_pool.as_deref()) {
+            Some(pool) => pool
+                .address_for(verdict.tenant, key.src.ip)
+                .ok_or(DropReason::NatNoPool)?,
+            None if egress.plan.source_nat => {
+                egress
+                    .source_for(hop.neighbor)
+                    .ok_or(DropReason::NatNoAddress)?
+                    .ip
+            }
+            None => return Ok(None),
         };
-        one.plan.source_nat == other.plan.source_nat
-            && tenant == policy.tenant(&ingress(other), source)
-            && (tenant.is_some() || is_internet())
-    }
-
-    /// Whether a host on an uplink would use the router to reach an uplink. A public service alone must not allow that.
-    fn is_relay(
-        &self,
-        interface: &Interface,
-        key: &FlowKey,
-        verdict: &Verdict<'_>,
-        Hops { forward, reverse }: Hops,
-    ) -> bool {
-        let ingress = interface.plan.giid;
-        if reverse.interface != ingress {
-            let egress = self.topology.by_giid(forward.interface);
-            return [ingress, reverse.interface].contains(&forward.interface)
-                || interface.plan.source_nat && egress.is_some_and(|it| it.plan.source_nat);
-        }
-        if forward.interface != ingress {
-            return false;
-        }
-        // Only a default route leads to the unspecified address.
-        let unspecified = Hop {
-            neighbor: key.src.ip,
-            ..forward
-        }
-        .closed()
-        .neighbor;
-        let has_default = self
-            .route(unspecified, key, |giid| giid == ingress)
-            .is_some();
-        let is_local_tenant = verdict.tenant.is_some() && reverse.neighbor == key.src.ip;
-        interface.plan.source_nat || has_default && !is_local_tenant
+        Ok(Some(address))
     }
 }
 

@@ -145,7 +145,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.send_icmp_error(packet, Cause::NoRoute);
             return Err(DropReason::NoRoute);
         }
-        let own = egress.plan.source_nat.then(|| env.topology.own(dst));
+        let own = env
+            .topology
+            .translates(egress)
+            .then(|| env.topology.own(dst));
         if own.flatten().is_some_and(|own| own.translated) {
             return Ok(EgressMode::Hairpin {
                 egress: egress.port,

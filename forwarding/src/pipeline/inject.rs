@@ -77,7 +77,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Prefers the interface of the source address, so that a reply leaves by the uplink of its request.
     fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
         let (env, topology) = (self.env, &self.env.topology);
-        let through = |interface| env.return_hop(interface, &flow.reversed()).ok();
+        let through = |interface| env.reply_hop(interface, &flow.reversed()).ok();
         let home = topology
             .own(flow.src.ip)
             .and_then(|own| topology.interface(own.port));
@@ -85,7 +85,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             let routed = env.route(flow.dst.ip, flow, |giid| topology.by_giid(giid).is_some());
             let is_live = |hop: &Hop| env.routing.next_hops.is_live(*hop);
             let uplinks = topology.interfaces.iter().filter(|it| it.plan.source_nat);
-            let mut hops = routed.into_iter().chain(uplinks.filter_map(through));
+            let mut hops = env
+                .uplink_hop(flow)
+                .into_iter()
+                .chain(routed)
+                .chain(uplinks.filter_map(through));
             hops.clone().find(is_live).or_else(|| hops.next())
         })
     }

@@ -31,7 +31,9 @@ mod migrate;
 mod mss;
 mod offload;
 mod punt;
+mod return_path;
 mod revalidate;
+mod service_path;
 mod session_lookup;
 mod source_nat;
 mod steer;
@@ -186,6 +188,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
+        if self.env.take_probe_reply(packet) {
+            return Ok(Outcome::Consumed);
+        }
         if !self.env.parts.forwards() {
             return self.standby(interface, packet);
         }

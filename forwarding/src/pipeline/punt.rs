@@ -118,7 +118,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             if env.topology.own(flow.src.ip).is_some() || env.topology.is_broadcast(flow.src.ip) {
                 return Err(DropReason::MartianSource);
             }
-            env.return_hop(interface, &flow)?;
+            env.reply_hop(interface, &flow)?;
         }
         env.shared.punt.charge((service, class), plan, env.now)?;
         let (frame, offload) = finished(packet)?;

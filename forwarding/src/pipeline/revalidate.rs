@@ -5,6 +5,7 @@
 //! - *Another next hop with the same source address*: it moves.
 //! - *Another source NAT address*: the remote host would not recognize it, so it stays while its next hop is live. Then it
 //!   ends: the next UDP packet opens a new session, and TCP is reset.
+//! - *Its NAT target or source NAT address is no longer in use*: it ends in the same way.
 
 use std::net::IpAddr;
 
@@ -25,7 +26,7 @@ pub(crate) enum Revalidated {
     Moves(Hops),
     /// It has been given other waypoints.
     Rewired,
-    /// Its uplink is dead, and the live one has another source address.
+    /// It cannot continue with its translation, and the initiator is told to reconnect.
     Aborted,
     /// It would not be opened like this any more.
     Ends,
@@ -70,24 +71,30 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(interface) = topology.by_giid(session.arrives_at(Direction::Forward)) else {
             return Revalidated::Ends;
         };
-        let Ok(decision) = self.env.decide(interface, &session.key(Direction::Forward)) else {
+        let key = session.key(Direction::Forward);
+        let Ok(decision) = self.env.decide_for(interface, &key, Some(session)) else {
             return Revalidated::Ends;
         };
-        let now = session.hops();
-        let is_live = |hop| self.env.routing.next_hops.is_live(hop);
-        let wanted = decision.path.ok().map(|it| (it.hops, it.external));
-        let hops = match wanted {
-            Some((wanted, external)) if external == hidden_by(session) => wanted,
-            Some(_) | None if !self.is_open(now.forward, hidden_by(session)) => {
+        let (now, destination) = (session.hops(), session.key(Direction::Reverse).src);
+        let hops = match decision.path.ok() {
+            // A new port forward leaves existing sessions alone.
+            Some(path) if path.destination != destination && destination == key.dst => now,
+            Some(path) if path.destination != destination => return Revalidated::Aborted,
+            Some(path) if path.external == hidden_by(session) => path.hops,
+            None if destination != key.dst && decision.group.is_some()
+                || !self.is_open(session) =>
+            {
                 return Revalidated::Ends;
             }
-            Some(_) if now.forward.is_closed() => return Revalidated::Aborted,
-            Some((wanted, _)) if is_live(wanted.forward) && !is_live(now.forward) => {
+            Some(_) if now.forward.is_closed() || !self.is_open(session) => {
                 return Revalidated::Aborted;
             }
-            Some((wanted, _)) => Hops {
+            Some(path) if path.is_live && self.env.has_failed(&decision.verdict, now.forward) => {
+                return Revalidated::Aborted;
+            }
+            Some(path) => Hops {
                 forward: now.forward,
-                ..wanted
+                ..path.hops
             },
             None => Hops {
                 forward: now.forward.closed(),
@@ -101,13 +108,20 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Whether sessions may still leave by `hop` from behind `external`.
-    fn is_open(&self, hop: Hop, external: Option<IpAddr>) -> bool {
-        let egress = self.env.topology.by_giid(hop.interface);
-        egress.is_some_and(|egress| {
-            let mut addresses = egress.plan.addresses.iter();
-            external.is_none_or(|external| {
-                egress.plan.source_nat && addresses.any(|address| address.ip == external)
+    /// Whether the egress interface of `session` still exists and has its source NAT address.
+    fn is_open(&self, session: &Session) -> bool {
+        let (ingress, giid) = (
+            session.arrives_at(Direction::Forward),
+            session.hop(Direction::Forward).interface,
+        );
+        let rules = self.env.topology.plan.policy.nat();
+        self.env.topology.by_giid(giid).is_some_and(|egress| {
+            hidden_by(session).is_none_or(|external| {
+                egress.plan.source_nat && egress.plan.addresses.iter().any(|it| it.ip == external)
+                    || rules
+                        .pool_entries(giid)
+                        .any(|it| it.prefix.contains(&external))
+                    || rules.to_remote(ingress, giid, session.context().src.ip) == Some(external)
             })
         })
     }
@@ -203,5 +217,6 @@ impl<O: Outbox> Pipeline<'_, O> {
 
 /// The address that the outside knows a session by, if it is not the opener's own.
 pub(super) fn hidden_by(session: &Session) -> Option<IpAddr> {
-    session.mapping().map(|(_, outside)| outside.ip)
+    let (inside, outside) = session.mapping()?;
+    (inside.ip != outside.ip).then_some(outside.ip)
 }

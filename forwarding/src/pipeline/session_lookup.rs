@@ -37,7 +37,10 @@ impl<O: Outbox> Pipeline<'_, O> {
                 hit
             }
             None => match self.env.topology.own(packet.ip.dst) {
-                Some(own) if !self.has_inside(interface, key) => {
+                Some(own)
+                    if !self.has_inside(interface, key)
+                        && !self.env.topology.plan.policy.is_forwarded(key) =>
+                {
                     return self.local(interface, packet, own);
                 }
                 Some(_) | None if self.begins_elsewhere(interface, key) => {
@@ -75,7 +78,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether an inside asks for the outside endpoint of another inside (RFC 4787 REQ-9).
     fn has_inside(&self, interface: &Interface, key: &FlowKey) -> bool {
-        !interface.plan.source_nat
+        !self.env.topology.translates(interface)
             && matches!(key.protocol, Protocol::TCP | Protocol::UDP)
             && self.env.shared.steering.is_mapped(key)
     }

@@ -1,28 +1,138 @@
-//! Source NAT: a mapping for a new session, and ICMP errors between inside and outside.
+//! Allocates the translation of a new session, and translates ICMP errors.
 //!
 //! Mappings are shared by all shards behind one lock, taken when a session begins or ends and never
 //! for a packet of a known one.
 
+use core::cell::Cell;
 use std::net::IpAddr;
 
-use types::{Direction, DropReason, Endpoint, FlowKey};
+use session::Translation;
+use types::{Direction, DropReason, Endpoint, FlowKey, MacAddr};
 use wire::packet::IcmpError;
 use wire::rewrite;
 
+use super::classify::answers;
+use super::decision::SessionPath;
 use super::egress::EgressMode;
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
+use crate::state::env::Env;
+use crate::state::nat_batch::NatBatch;
 use crate::state::outbox::Outbox;
 
+/// Source ports that are tried on an address without port blocks, and the step between them.
+const STATIC_TRIES: usize = 128;
+const STATIC_STEP: u16 = 4_994;
+const FIRST_UNPRIVILEGED: u16 = 1_024;
+
+impl Env {
+    /// The MAC address that answers for a NAT address which no interface has. The standby does not answer.
+    pub(super) fn proxy_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
+        let is_ours = self.part(interface).forwards();
+        (is_ours
+            && self
+                .topology
+                .plan
+                .policy
+                .nat()
+                .is_proxied(interface.plan.giid, address))
+        .then(|| interface.forwarding_mac(address))
+    }
+}
+
 impl<O: Outbox> Pipeline<'_, O> {
-    /// What the outside shall see instead of `key.src`: a port of the address `external`.
+    /// Allocates the source and the aliases of a new session, and returns the key of its replies.
+    pub(super) fn translate(
+        &mut self,
+        key: &FlowKey,
+        path: SessionPath,
+    ) -> Result<FlowKey, DropReason> {
+        let steering = &self.env.shared.steering;
+        let inside = FlowKey {
+            dst: path.destination,
+            ..*key
+        };
+        let is_redirected = inside != *key;
+        let source = match path.external {
+            Some(external) if steering.has_port_blocks(external) => {
+                self.map_source(&inside, external)?
+            }
+            Some(external) => self.claim_source(key, &inside, external)?,
+            // The two hosts have another session between these ports. Like Linux, give this one another source port.
+            None if is_redirected && self.state.table.lookup(&inside.reversed()).is_some() => {
+                self.claim_source(key, &inside, key.src.ip)?
+            }
+            None => key.src,
+        };
+        let reply = answers(&inside, source);
+        if is_redirected {
+            steering.aliases.insert(*key, inside);
+            if source != key.src {
+                steering.aliases.insert(reply, inside);
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Releases the translation of a session that was not opened.
+    pub(super) fn untranslate(&self, forward: FlowKey, reverse: FlowKey) {
+        NatBatch::new(&self.env.shared, self.env.now)
+            .release(&Translation::between(forward, reverse));
+    }
+
+    /// A source on an address without port blocks: the original port, unless another session has the resulting key.
+    fn claim_source(
+        &self,
+        key: &FlowKey,
+        inside: &FlowKey,
+        address: IpAddr,
+    ) -> Result<Endpoint, DropReason> {
+        let next =
+            |port: &u16| (!key.protocol.is_portless()).then(|| port.wrapping_add(STATIC_STEP));
+        let is_claimed = |source: &Endpoint| {
+            let reply = answers(inside, *source);
+            reply != *key
+                && self.state.table.lookup(&reply).is_none()
+                && self.env.shared.steering.aliases.claim(reply, *inside)
+        };
+        core::iter::successors(Some(key.src.port), next)
+            .take(STATIC_TRIES)
+            .filter(|port| *port >= FIRST_UNPRIVILEGED || *port == key.src.port)
+            .map(|port| Endpoint::new(address, port))
+            .find(is_claimed)
+            .ok_or(DropReason::NatConflict)
+    }
+
+    /// Allocates a port of `external` for `key.src`. Forwarded ports are used only if no other is left.
     pub(super) fn map_source(
         &mut self,
         key: &FlowKey,
         external: IpAddr,
     ) -> Result<Endpoint, DropReason> {
-        let mut nat = self.env.shared.nat.lock();
-        let mapping = nat.map_flow(key, external, self.env.now);
+        let env = self.env;
+        let public = |port| Endpoint::new(external, port);
+        let is_unused = |port| {
+            env.shared
+                .steering
+                .aliases
+                .get(&answers(key, public(port)))
+                .is_none()
+        };
+        let has_skipped = Cell::new(false);
+        let is_preferred = |port| {
+            let is_reserved = env
+                .topology
+                .plan
+                .policy
+                .is_reserved(key.protocol, public(port));
+            has_skipped.set(has_skipped.get() || is_reserved);
+            !is_reserved && is_unused(port)
+        };
+        let mut nat = env.shared.nat.lock();
+        let mut mapping = nat.map_flow_where(key, external, env.now, is_preferred);
+        if mapping.is_err() && has_skipped.get() {
+            mapping = nat.map_flow_where(key, external, env.now, is_unused);
+        }
         let wants_blocks = nat.take_low_water();
         drop(nat);
         self.state.low_blocks.extend(wants_blocks);
@@ -33,9 +143,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             .evict(key, session::Shortage::Ports(external))
             .ok_or(DropReason::NatExhausted)?;
         // Under one lock, so that no other shard takes the port in between.
-        let (mut nat, outside) = (self.env.shared.nat.lock(), evicted.reverse.dst);
-        nat.release_flow(&evicted.context(), outside, self.env.now);
-        match nat.reserve_flow(key, outside, self.env.now) {
+        let (mut batch, outside) = (NatBatch::new(&env.shared, env.now), evicted.reverse.dst);
+        batch.release(&Translation::of(&evicted));
+        match batch.nat().reserve_flow(key, outside, self.env.now) {
             nat::Reserved::Fresh | nat::Reserved::Shared => Ok(outside),
             nat::Reserved::Conflict { .. } | nat::Reserved::Foreign => {
                 Err(DropReason::NatExhausted)
@@ -45,10 +155,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Gives a mapping back whose session was not opened.
     pub(super) fn unmap_source(&mut self, key: &FlowKey, outside: Endpoint) {
-        if outside != key.src {
-            let mut nat = self.env.shared.nat.lock();
-            nat.release_flow(key, outside, self.env.now);
-        }
+        self.untranslate(*key, answers(key, outside));
     }
 
     /// An ICMP error on its way to the shard of the session it is about.
@@ -90,11 +197,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::UnsolicitedIcmp);
         }
         let hop = session.hop(hit.direction);
-        let translated = session.mapping().is_some();
-        // The peer itself is shown as the session shows it; so is every router of the inside, which
-        // the outside must not see (RFC 5508 REQ-5). Others keep their address.
-        let hidden = translated && hit.direction == Direction::Forward
-            || session.goes_to_peer(hit.direction);
+        let translated = match hit.direction {
+            Direction::Forward => session.translation().source,
+            Direction::Reverse => session.translation().destination,
+        };
+        // Routers on a translated side appear under the translated address (RFC 5508 REQ-5). Others keep their own.
+        let hidden = translated.is_some() || session.goes_to_peer(hit.direction);
         let outer_src = if hidden || packet.ip.src == key.src.ip {
             src.ip
         } else {

@@ -128,9 +128,12 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// How a packet that has come in by `interface` names its flow.
     pub(super) fn arrival(&self, interface: &Interface, key: &FlowKey) -> Arrival {
+        if let Some(lane) = self.env.shared.steering.aliased(key) {
+            return Arrival::Aliased(lane);
+        }
         match self.lane_of(interface, key) {
             Some(lane) => Arrival::Waypoint(lane),
-            None if interface.plan.source_nat => Arrival::Outside,
+            None if self.env.topology.translates(interface) => Arrival::Outside,
             None => Arrival::Inside,
         }
     }

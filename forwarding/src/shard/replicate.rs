@@ -7,6 +7,7 @@ use types::{Digest, DropReason, GroupId, SessionChange};
 
 use crate::shard::Shard;
 use crate::state::local::State;
+use crate::state::nat_batch::NatBatch;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
@@ -88,16 +89,8 @@ impl Shard {
                 | Repaired::EndedAgain
                 | Repaired::Full => None,
             };
-            let record = added.map(session::Session::record);
-            if let Some(record) = record
-                && let Some(outside) = record.source_nat()
-            {
-                let key = record.context();
-                let mut nat = self.env.shared.nat.lock();
-                let reserved = nat.reserve_flow(&key, outside, now);
-                if let nat::Reserved::Conflict { holder } = reserved {
-                    tracing::warn!(inside = %key.src, %outside, %holder, "NAT port conflict: two inside endpoints map to one port");
-                }
+            if let Some(session) = added {
+                NatBatch::new(&self.env.shared, now).reserve(&session.translation());
             }
         }
         self.count_sessions();
@@ -112,7 +105,7 @@ impl Shard {
         }
         let now = self.env.now;
         let (collisions, moves_in) = (self.state.table.collisions(), self.state.table.moves_in());
-        let mut nat = None;
+        let mut nat = NatBatch::new(&self.env.shared, now);
         let mut ahead = changes.chunks(PREFETCHED);
         for (number, change) in changes.iter().enumerate() {
             if number % PREFETCHED == 0 {
@@ -135,22 +128,9 @@ impl Shard {
                     None
                 }
             };
-            let mapping = added.and_then(|session| Some((session.context(), session.mapping()?.1)));
-            if self.state.gone.is_empty() && mapping.is_none() {
-                continue;
-            }
-            // One lock for the whole batch, and none for changes that touch no mapping.
-            let nat = nat.get_or_insert_with(|| self.env.shared.nat.lock());
-            for record in self.state.gone.drain(..) {
-                if let Some(outside) = record.source_nat() {
-                    nat.release_flow(&record.context(), outside, now);
-                }
-            }
-            if let Some((key, outside)) = mapping {
-                let reserved = nat.reserve_flow(&key, outside, now);
-                if let nat::Reserved::Conflict { holder } = reserved {
-                    tracing::warn!(inside = %key.src, %outside, %holder, "NAT port conflict: two inside endpoints map to one port");
-                }
+            nat.release_all(&mut self.state.gone);
+            if let Some(session) = added {
+                nat.reserve(&session.translation());
             }
         }
         drop(nat);

@@ -1,11 +1,13 @@
 //! The state that the pipeline works on: per batch, per shard and shared between shards.
 
+mod aliases;
 pub(crate) mod env;
 pub(crate) mod first_packets;
 pub(crate) mod fragments;
 pub(crate) mod limiter;
 pub(crate) mod local;
 mod migration;
+pub(crate) mod nat_batch;
 pub(crate) mod offload;
 pub mod outbox;
 pub(crate) mod punt;

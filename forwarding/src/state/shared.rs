@@ -51,6 +51,10 @@ pub struct Shared {
     pub reached_from_there: Mutex<Vec<Giid>>,
     /// Probed gateways that do not answer.
     pub(crate) silent_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
+    /// Probed gateways that answered their last probe.
+    pub(crate) answering_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
+    /// The reachability probes of service paths.
+    pub(crate) path_probes: Mutex<crate::neighbors::path_probes::PathProbes>,
     /// Buffers for frames between workers.
     pub pool: BufferPool,
     /// Who else says that it has our addresses.
@@ -93,6 +97,8 @@ impl Shared {
             pool: BufferPool::default(),
             claims: Mutex::default(),
             silent_gateways: Mutex::default(),
+            answering_gateways: Mutex::default(),
+            path_probes: Mutex::default(),
             first_packet: PerGroup::default(),
             coverage: PerGroup::from_fn(|_| AtomicU8::new(code(Coverage::default()))),
             fast_path: OnceLock::new(),
@@ -169,17 +175,9 @@ impl Shared {
         }
     }
 
-    /// Gives the mappings of ended sessions back and empties `gone`.
+    /// Releases the NAT state of ended sessions and empties `gone`.
     pub fn release(&self, gone: &mut Vec<SessionRecord>, now: Instant) {
-        if gone.iter().any(|record| record.source_nat().is_some()) {
-            let mut nat = self.nat.lock();
-            for record in gone.iter() {
-                if let Some(outside) = record.source_nat() {
-                    nat.release_flow(&record.context(), outside, now);
-                }
-            }
-        }
-        gone.clear();
+        super::nat_batch::NatBatch::new(self, now).release_all(gone);
     }
 }
 

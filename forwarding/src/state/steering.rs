@@ -3,7 +3,7 @@
 //! Both directions must reach the same shard, with or without NAT. The shard is chosen by a
 //! symmetric hash bucket ([`Lane`]) of the initiator's inside endpoint and the remote endpoint. For
 //! a packet to a NAT address, the lock-free NAT directory supplies the inside endpoint. Between
-//! waypoints, a port encodes the bucket.
+//! waypoints, a port encodes the bucket. Other translated packets are found by the aliases of their session.
 //!
 //! From [`Steering::begin_resharding`] to [`Steering::settle`], a flow also has a previous shard,
 //! which may still hold its session.
@@ -16,6 +16,8 @@ use arc_swap::ArcSwap;
 use nat::Directory;
 use svr::waypoint::Lane;
 use types::{Endpoint, FlowKey};
+
+use super::aliases::Aliases;
 
 /// Number of a session processor.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -30,6 +32,8 @@ pub enum Arrival {
     Outside,
     /// It is a peer's, and its port says which sessions it is of.
     Waypoint(Lane),
+    /// Its key is an alias of a session in this bucket.
+    Aliased(Lane),
 }
 
 /// Maps flows to shards, identically on all workers.
@@ -39,6 +43,7 @@ pub struct Steering {
     /// How many shards there are and, in the upper half, how many there were while sessions move; zero when none does.
     cut: AtomicU64,
     directory: ArcSwap<Directory>,
+    pub(crate) aliases: Aliases,
 }
 
 impl Steering {
@@ -50,6 +55,7 @@ impl Steering {
             hasher: RandomState::with_seeds(seed, 0x7461_6e64, 0x656d_2073, 0x6861_7264),
             cut: AtomicU64::new(shards.max(1) as u64),
             directory: ArcSwap::new(directory),
+            aliases: Aliases::new(seed),
         }
     }
 
@@ -105,9 +111,21 @@ impl Steering {
         let lane = match arrival {
             Arrival::Inside => Lane::of(key),
             Arrival::Outside => Lane::between(key.src, self.inside_of(key).unwrap_or(key.dst)),
-            Arrival::Waypoint(lane) => lane,
+            Arrival::Waypoint(lane) | Arrival::Aliased(lane) => lane,
         };
         ShardIndex(lane.among(usize::try_from(shards).unwrap_or(1), self.secret))
+    }
+
+    /// The bucket of the session that has `key` as an alias. A single shard skips the lookup.
+    pub(crate) fn aliased(&self, key: &FlowKey) -> Option<Lane> {
+        (self.cut() != (1, 0))
+            .then(|| self.aliases.get(key))?
+            .map(|inside| Lane::of(&inside))
+    }
+
+    /// Whether the ports of `address` are allocated from port blocks.
+    pub(crate) fn has_port_blocks(&self, address: std::net::IpAddr) -> bool {
+        self.directory.load().is_external(address)
     }
 
     /// Who is behind the destination of `key`, an outside endpoint.

@@ -10,6 +10,8 @@
 //! Its queue tail-drops at 4096 messages, and workers retry. Refused events are offered again,
 //! keeping the newest for each neighbour.
 
+mod uplinks;
+
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +87,7 @@ pub(crate) struct Progress {
     changed: bool,
     scan_at: Instant,
     probes: GatewayProbes,
+    announcements: crate::neighbors::nat_addresses::Announcements,
     reports: Reports,
     scratch: Vec<u8>,
     /// Learned while active and not yet taken by the node.
@@ -216,6 +219,8 @@ impl NeighborActor {
         }
         self.state.scan_at = now + USE_INTERVAL;
         self.probe_gateways(now);
+        self.probe_paths(now);
+        self.announce_nat_addresses();
         let map = self.shared.neighbors.load_full();
         let shared = Arc::clone(&self.shared);
         let fast_path = shared.fast_path();
@@ -259,6 +264,7 @@ impl NeighborActor {
                 known.filter(|_| self.state.probes.is_answering(hop)),
             );
         }
+        *self.shared.answering_gateways.lock() = self.state.probes.answering();
         *self.shared.silent_gateways.lock() = self.state.probes.sent(&probed);
     }
 

@@ -221,7 +221,7 @@ impl Reconciler {
 
 /// Every address that this node translates sessions to.
 pub(crate) fn translated_addresses(running: &Running, site: &Site) -> BTreeSet<IpAddr> {
-    let Ok((_, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
+    let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
         return BTreeSet::new();
     };
     let interfaces = node
@@ -232,6 +232,7 @@ pub(crate) fn translated_addresses(running: &Running, site: &Site) -> BTreeSet<I
         .filter(|interface| interface.source_nat)
         .flat_map(|interface| &interface.addresses)
         .map(|address| address.interface.ip)
+        .chain(plan::nat::dynamic_addresses(router))
         .collect()
 }
 

@@ -47,6 +47,7 @@ impl HealthMonitor {
             nat_exhausted: is_rising(DropReason::NatExhausted),
             table_full: is_rising(DropReason::SessionTableFull),
             virtual_mac_blocked: self.virtual_mac_blocked(),
+            failed_paths: routing.failed_paths.clone(),
             no_next_hop: (forwards && !names.is_empty()).then(|| names.join(", ")),
         }
     }

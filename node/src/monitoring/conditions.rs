@@ -339,6 +339,9 @@ impl ConditionList<'_> {
                 format!("gateway {} fails its probes", hop.neighbor),
             );
         }
+        for (subject, message) in crate::status::service_paths::failed_paths(self.ctx) {
+            self.of_router("service-path-down", &subject, message);
+        }
         let routing = answer_routing(self.ctx);
         for it in routing
             .bgp_neighbors

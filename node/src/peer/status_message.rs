@@ -11,6 +11,7 @@ const NAT_EXHAUSTED: u8 = 1;
 const TABLE_FULL: u8 = 2;
 const NO_NEXT_HOP: u8 = 3;
 const VIRTUAL_MAC_BLOCKED: u8 = 4;
+const FAILED_PATHS: u8 = 5;
 
 /// The status that a node sends to its peer. Add fields as extensions of [`Versioned`], which every build skips
 /// if it does not know them; a peer ignores a status with another version byte.
@@ -34,10 +35,20 @@ impl Versioned for Notice {
         if let Some(devices) = &faults.virtual_mac_blocked {
             extensions::put(out, VIRTUAL_MAC_BLOCKED, devices.as_bytes());
         }
+        if !faults.failed_paths.is_empty() {
+            let ids: Vec<_> = faults
+                .failed_paths
+                .iter()
+                .flat_map(|it| it.to_be_bytes())
+                .collect();
+            extensions::put(out, FAILED_PATHS, &ids);
+        }
     }
 
     fn read_extensions(&mut self, fields: Extensions<'_>) -> Result<(), raft_state::SnapshotError> {
+        let (ids, _) = fields.get(FAILED_PATHS).unwrap_or_default().as_chunks();
         self.0.facts.traffic = ha::verdict::TrafficFaults {
+            failed_paths: ids.iter().copied().map(u64::from_be_bytes).collect(),
             nat_exhausted: fields.get(NAT_EXHAUSTED).is_some(),
             table_full: fields.get(TABLE_FULL).is_some(),
             virtual_mac_blocked: fields

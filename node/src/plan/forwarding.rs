@@ -42,7 +42,7 @@ pub(crate) fn compile(
     node: &Node,
 ) -> (Plan, Vec<Unresolved>) {
     let computed = routes::Intent::of(router, node).configured;
-    let plan = Plan {
+    let mut plan = Plan {
         node: process.node,
         seed: process.seed,
         workers: workers(node.session_processors, process.cores),
@@ -63,6 +63,7 @@ pub(crate) fn compile(
         peers: Arc::new(peers::compile(authority, router, node)),
         limits: router.session_limits,
     };
+    super::nat::add_announced(&mut plan.interfaces, plan.policy.nat());
     (plan, computed.unresolved)
 }
 
@@ -156,6 +157,7 @@ fn interface(
         mtu: network.mtu,
         tenant: network.tenant.clone(),
         source_nat: network.source_nat,
+        nat_addresses: Vec::new(),
     }
 }
 

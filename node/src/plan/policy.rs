@@ -3,20 +3,25 @@
 use std::time::Duration;
 
 use config::valid::{
-    AccessPolicy, Authority, Delivery, Node, Permission, Router, Scope, Service, SessionTypes,
-    SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,
-    TransportStateEnforcement,
+    AccessPolicy, Authority, Node, Permission, Router, Scope, Service, SessionTypes, SourceNat,
+    Tenant, TenantMember, Timeouts, Transport, TransportProtocol, TransportStateEnforcement,
 };
 use session::policy as to;
-use types::{Name, Protocol};
+use types::Protocol;
+
+use super::service_routes::Resolver;
 
 /// Everything that decides about first packets on `node`.
 pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> session::Policy {
-    let services = authority.services.iter();
+    let resolver = Resolver::new(authority, router, node);
+    let services: Vec<_> = authority
+        .services
+        .iter()
+        .map(|it| service(it, &resolver))
+        .collect();
+    let nat = super::nat::compile(&resolver, router, &services);
     session::Policy::new(to::PolicyInput {
-        services: services
-            .map(|service| self::service(service, route(authority, service, router, &node.name)))
-            .collect(),
+        services,
         tenants: authority
             .tenants
             .iter()
@@ -25,6 +30,7 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> se
         session_types: with_dns(session_types(&authority.session_types), router.dns_timeout),
         default_timeouts: default_timeouts(&authority.session_types),
     })
+    .with_nat(nat)
 }
 
 fn tenant(from: &Tenant, node: &Node) -> to::TenantInput {
@@ -53,52 +59,26 @@ fn members(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
         .collect()
 }
 
-fn service(from: &Service, route: to::Route) -> to::ServiceInput {
+fn service(from: &Service, resolver: &Resolver<'_>) -> to::ServiceInput {
     to::ServiceInput {
         name: from.name.clone(),
         scope: match from.scope {
             Scope::Private => to::Scope::Private,
             Scope::Public => to::Scope::Public,
         },
-        prefixes: from.addresses.clone(),
+        prefixes: resolver.prefixes(from),
         transports: from.transports.iter().flat_map(transports).collect(),
         access: from.access.iter().map(access).collect(),
         source_nat: match from.source_nat {
             SourceNat::NetworkInterface => true,
             SourceNat::Disabled => false,
         },
-        route,
+        route: resolver.route(from),
         enforcement: match from.transport_state_enforcement {
             TransportStateEnforcement::Reset => to::TransportEnforcement::Reset,
             TransportStateEnforcement::Block => to::TransportEnforcement::Block,
             TransportStateEnforcement::Allow => to::TransportEnforcement::Allow,
         },
-    }
-}
-
-/// The first service-route of the service; none at all means that it is not delivered here.
-fn route(authority: &Authority, service: &Service, router: &Router, node: &Name) -> to::Route {
-    match router
-        .service_routes
-        .iter()
-        .find(|route| route.service == service.name)
-        .map(|route| &route.delivery)
-    {
-        None => to::Route::Hops(Vec::new()),
-        Some(Delivery::LearnedRoutes) => to::Route::Learned,
-        Some(Delivery::Peers(peers)) => {
-            to::Route::Peers(super::peers::preference(authority, service, peers))
-        }
-        Some(Delivery::NextHops(hops)) => to::Route::Hops(
-            hops.iter()
-                .filter(|hop| hop.via.node == *node)
-                .map(|hop| to::NextHop {
-                    interface: hop.via.giid,
-                    gateway_v4: hop.gateway_v4,
-                    gateway_v6: hop.gateway_v6,
-                })
-                .collect(),
-        ),
     }
 }
 

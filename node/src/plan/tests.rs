@@ -84,8 +84,13 @@ fn a_service_has_its_scope_its_ports_its_gateway_and_its_timeouts() {
         interface: Giid(2),
         gateway_v4: "203.0.113.77".parse().ok(),
         gateway_v6: None,
+        pool: None,
     };
-    assert_eq!(*to(200).unwrap().route, Route::Hops(vec![hop]));
+    let Route::Hops(set) = to(200).unwrap().route else {
+        panic!("the service has next hops")
+    };
+    assert_eq!(set.routes.len(), 1);
+    assert_eq!(set.routes[0].next_hops, Some(vec![hop]));
     assert!(to(201).is_err());
     let timeouts = Timeouts {
         initial_ms: 3_000,

@@ -103,9 +103,24 @@ impl TrafficStats {
 struct Names {
     /// By service, the one that delivers it.
     routes: BTreeMap<Name, Name>,
+    /// The first route of each service by egress interface, which takes precedence.
+    routes_by_egress: BTreeMap<(Name, Giid), Name>,
     /// The device-interface and the network-interface.
     interfaces: BTreeMap<Giid, [Party; 2]>,
     all: BTreeSet<Party>,
+}
+
+fn routes_by_egress(router: &Router) -> BTreeMap<(Name, Giid), Name> {
+    let mut all = BTreeMap::new();
+    for route in router.service_routes.iter().rev() {
+        if let config::valid::Delivery::NextHops(hops) = &route.delivery {
+            all.extend(
+                hops.iter()
+                    .map(|hop| ((route.service.clone(), hop.via.giid), route.name.clone())),
+            );
+        }
+    }
+    all
 }
 
 impl Names {
@@ -144,8 +159,15 @@ impl Names {
                 .map(|name| (Family::ByServiceRoute, name.clone())),
         );
         all.extend(interfaces.values().flatten().cloned());
+        let routes_by_egress = routes_by_egress(router);
+        all.extend(
+            routes_by_egress
+                .values()
+                .map(|name| (Family::ByServiceRoute, name.clone())),
+        );
         Self {
             routes: by_service,
+            routes_by_egress,
             interfaces,
             all,
         }
@@ -157,7 +179,10 @@ impl Names {
             ((Family::ByTenant, tenant), End::Opener),
             ((Family::ByService, share.service.clone()), End::Responder),
         ];
-        let route = self.routes.get(&share.service);
+        let by_egress = self
+            .routes_by_egress
+            .get(&(share.service.clone(), share.egress));
+        let route = by_egress.or_else(|| self.routes.get(&share.service));
         parties.extend(route.map(|name| ((Family::ByServiceRoute, name.clone()), End::Responder)));
         for (giid, end) in [(share.ingress, End::Opener), (share.egress, End::Responder)] {
             for party in self.interfaces.get(&giid).into_iter().flatten() {

@@ -5,25 +5,31 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::valid::{Authority, Delivery, Router};
+use config::valid::{Authority, Node, Router};
 use forwarding::{InterfaceRole, InterfaceStatus, NextHops, Routing};
-use types::{Endpoint, FlowKey, Giid, Hop, Instant, Name, Protocol};
+use types::{Endpoint, FlowKey, Giid, Hop, Instant, Protocol};
 use vrrp::{NeighborStatus, Standing};
 
 use super::RoutingContext;
+use super::peer_failures::{PeerFailures, gateway_id};
+use super::service_paths::{Observations, ServicePaths};
 use crate::plan::routes::Intent;
 
 /// Between two polls of links and probes.
 pub(super) const POLL: Duration = Duration::from_millis(250);
 /// A failure counts after this time. If only this node has it, the active role moves first and no session has to end.
 const HOLD: Duration = Duration::from_millis(900);
+/// Failures in one status message to the peer.
+const MAX_REPORTED: usize = 1_024;
 
 /// The next hops of one configuration, and their state.
 #[derive(Default)]
 pub(super) struct Monitor {
     intent: Arc<Intent>,
-    /// The next hops of each service, once per address family. One without a gateway has the unspecified address.
-    services: Vec<(Name, Vec<Hop>)>,
+    pub(super) services: ServicePaths,
+    peer: PeerFailures,
+    /// The interfaces on which this node was standby at the last poll.
+    standby: BTreeSet<Giid>,
     /// The next hop of each route of [`Intent::fixed`].
     routes: Vec<Option<Hop>>,
     /// Since when each gateway, and each link, has been failing.
@@ -39,7 +45,7 @@ impl Monitor {
         intent: &Arc<Intent>,
         authority: &Authority,
         router: &Router,
-        node: &Name,
+        node: &Node,
     ) {
         let next_hop = |route: &routing::StaticRoute| {
             let fib = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
@@ -53,33 +59,7 @@ impl Monitor {
             Some(to_hop(hop.interface, hop.gateway))
         };
         self.routes = intent.fixed.iter().map(next_hop).collect();
-        self.services.clear();
-        let services: BTreeMap<_, _> = authority.services.iter().map(|it| (&it.name, it)).collect();
-        for route in &router.service_routes {
-            let (Delivery::NextHops(hops), Some(service)) =
-                (&route.delivery, services.get(&route.service))
-            else {
-                continue;
-            };
-            let families: BTreeSet<_> = service
-                .addresses
-                .iter()
-                .map(|it| it.addr().is_ipv4())
-                .collect();
-            for is_v4 in families {
-                let hops = hops.iter().filter(|it| it.via.node == *node).map(|it| {
-                    to_hop(
-                        it.via.giid,
-                        if is_v4 {
-                            it.gateway_v4.map(IpAddr::V4)
-                        } else {
-                            it.gateway_v6.map(IpAddr::V6)
-                        },
-                    )
-                });
-                self.services.push((route.service.clone(), hops.collect()));
-            }
-        }
+        self.services.configure(authority, router, node);
         (self.intent, self.poll_at) = (Arc::clone(intent), None);
     }
 
@@ -107,11 +87,7 @@ impl Monitor {
             .iter()
             .filter(|it| !it.link.oper_up && it.role != InterfaceRole::Borrowed);
         let links_down = held(&mut self.failing.1, down.map(|it| it.giid), now);
-        let configured = self
-            .services
-            .iter()
-            .flat_map(|(_, hops)| hops)
-            .chain(self.routes.iter().flatten());
+        let configured = self.services.hops().chain(self.routes.iter().flatten());
         let probed: BTreeSet<_> = configured
             .filter(|hop| !hop.is_closed() && !links_down.contains(&hop.interface))
             .copied()
@@ -131,10 +107,64 @@ impl Monitor {
             dead,
             links_down,
             live_routes: self.state.live_routes.clone(),
+            ..NextHops::default()
         };
-        if !is_committed && next == *self.state {
-            return;
+        self.update_paths(around, &interfaces, &mut next);
+        if is_committed || next != *self.state {
+            self.replace_state(next);
         }
+    }
+
+    /// Adds the peer's failures and the results of reachability probes to `next`.
+    fn update_paths(
+        &mut self,
+        around: &RoutingContext,
+        interfaces: &[InterfaceStatus],
+        next: &mut NextHops,
+    ) {
+        let current = interfaces
+            .iter()
+            .filter(|it| matches!(it.role, InterfaceRole::Standby | InterfaceRole::Lent));
+        // The first poll after a takeover still adopts the peer's last report.
+        let mut standby = std::mem::replace(&mut self.standby, current.map(|it| it.giid).collect());
+        standby.extend(&self.standby);
+        self.peer.update(around, &next.probed, &standby);
+        next.dead.extend(&self.peer.dead_gateways);
+        let routing = around.view.borrow().routing.clone();
+        let route = |target| {
+            let dst = Endpoint::new(target, 0);
+            let key = FlowKey {
+                src: dst,
+                dst,
+                protocol: Protocol::UDP,
+            };
+            routing.hop(&self.intent.configured.fib, target, &key, |_| true)
+        };
+        let seen = Observations {
+            now: around.clock.now(),
+            results: around.data_plane.routes().probe_results(),
+            standby: &standby,
+            peer_failures: &self.peer.reported,
+            route: &route,
+        };
+        self.services.update(next, &seen);
+    }
+
+    /// The IDs of dead gateways and failed paths, for the peer.
+    pub(super) fn failures(&self) -> Vec<u64> {
+        let gateways = self
+            .state
+            .dead
+            .intersection(&self.state.probed)
+            .copied()
+            .map(gateway_id);
+        gateways
+            .chain(self.services.failures())
+            .take(MAX_REPORTED)
+            .collect()
+    }
+
+    fn replace_state(&mut self, mut next: NextHops) {
         for hop in next.dead.symmetric_difference(&self.state.dead) {
             let state = if next.dead.contains(hop) {
                 "dead"
@@ -159,10 +189,7 @@ impl Monitor {
         dependent: &[routing::DependentRoute],
     ) -> BTreeSet<String> {
         let is_live = |hop: &Hop| self.state.is_live(*hop);
-        let services = self
-            .services
-            .iter()
-            .filter(|(_, hops)| !hops.iter().any(is_live));
+
         let fixed = self
             .intent
             .fixed
@@ -189,7 +216,11 @@ impl Monitor {
                         .iter()
                         .any(is_live)
             });
-        let services = services.map(|(name, _)| format!("service {name}"));
+        let services = self
+            .services
+            .unreachable
+            .iter()
+            .map(|name| format!("service {name}"));
         services
             .chain(prefixes.map(|prefix| format!("route {prefix}")))
             .collect()

@@ -36,6 +36,9 @@ pub(crate) struct View {
     pub(crate) lacks: Vec<RoutingFault>,
     /// Services and routes without a live next hop.
     pub(crate) unreachable: BTreeSet<String>,
+    pub(crate) service_paths: Arc<Vec<super::service_paths::PathStatus>>,
+    /// The IDs of dead gateways and failed paths, for the peer.
+    pub(crate) failed_paths: Vec<u64>,
     /// The node has sessions that no other one would go on with.
     pub(crate) speaks_for_itself: bool,
     /// With the role it would have routes, as far as it can know.
@@ -110,6 +113,8 @@ impl View {
                 next_hops: Arc::clone(&router.next_hops.state),
             },
             unreachable: BTreeSet::new(),
+            service_paths: Arc::clone(&router.next_hops.services.statuses),
+            failed_paths: router.next_hops.failures(),
             stack,
             sweeps: router.sweeps.iter().cloned().collect(),
             lacks,

@@ -102,6 +102,12 @@ pub static CATALOG: &[Definition] = &[
         next_step: "See 'tandem show bgp summary'.",
     },
     Definition {
+        kind: "service-path-down", category: Category::Interface, severity: Severity::Major, seconds: (1, 1),
+        cause: "A path of a service-route fails its probes, or has no link, address or live gateway.",
+        impact: "Sessions take another route of the service, if one is up. Those with source NAT reconnect.",
+        next_step: "See the reason in 'tandem show service-path', and check the provider or server.",
+    },
+    Definition {
         kind: "gateway-down", category: Category::Interface, severity: Severity::Major, seconds: (1, 1),
         cause: "The gateway of a static route or service-route does not answer, or every tracked host behind it is lost.",
         impact: "Traffic takes another next hop, if there is one.",

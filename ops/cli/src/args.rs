@@ -168,6 +168,12 @@ Examples:
   tandem show peers
   tandem show peers --json | jq '.paths[] | select(.status != \"up\")'")]
     Peers(ShowOptions),
+    /// Show the paths of service-routes: uplinks, port forwards and their probes.
+    #[command(after_help = "\
+Examples:
+  tandem show service-path
+  tandem show service-path --json | jq '.paths[] | select(.state == \"down\")'")]
+    ServicePath(ShowOptions),
     /// Show sessions, packets and utilization per session processor thread.
     #[command(after_help = "\
 Examples:
@@ -250,6 +256,7 @@ impl ShowCommand {
             | Self::Neighbors(options)
             | Self::Dhcp(options)
             | Self::Peers(options)
+            | Self::ServicePath(options)
             | Self::Platform(options)
             | Self::Processors(options)
             | Self::Version(options) => options,

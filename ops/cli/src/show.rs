@@ -11,8 +11,8 @@ use proto::ops::{
     ShowDropsRequest, ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest,
     ShowHaLinksRequest, ShowHaRequest, ShowInterfacesRequest, ShowNeighborsRequest,
     ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest, ShowRedundancyGroupsRequest,
-    ShowRetentionRequest, ShowRoutingRequest, ShowStatsRequest, ShowVersionRequest,
-    ShowVrrpRequest,
+    ShowRetentionRequest, ShowRoutingRequest, ShowServicePathsRequest, ShowStatsRequest,
+    ShowVersionRequest, ShowVrrpRequest,
 };
 
 use crate::args::{HaView, RibPart, SessionsArgs, ShowCommand, SystemView, UtilizationView};
@@ -272,6 +272,7 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
         }
         ShowCommand::Interfaces(_) => ask!(show_interfaces, ShowInterfacesRequest {}),
         ShowCommand::Peers(_) => ask!(show_peers, ShowPeersRequest {}),
+        ShowCommand::ServicePath(_) => ask!(show_service_paths, ShowServicePathsRequest {}),
         ShowCommand::Sessions(args) if args.part.is_some() => {
             let request = requests::sessions(args);
             let part = if request.by_peer {

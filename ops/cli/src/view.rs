@@ -22,6 +22,7 @@ mod redundancy_groups;
 mod request;
 mod retention;
 mod routing;
+mod service_paths;
 mod sessions;
 mod stats;
 mod system;

@@ -39,6 +39,7 @@ const VIEWS: [&str; 28] = [
     "dhcp",
     "neighbors",
     "peers",
+    "service-path",
     "sessions recovery",
     "platform",
     "processors",

@@ -89,6 +89,8 @@ pub trait Node: Send + Sync + 'static {
     fn dhcp(&self) -> Answer<'_, DhcpReply>;
     /// The paths to peers.
     fn peers(&self) -> Answer<'_, PeersReply>;
+    /// The paths of service-routes.
+    fn service_paths(&self) -> Answer<'_, proto::ops::ServicePathsReply>;
     /// Session processors.
     fn processors(&self) -> Answer<'_, ProcessorsReply>;
     /// Every figure of `family`; the server chooses among them.

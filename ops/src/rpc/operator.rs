@@ -176,6 +176,13 @@ impl Operator for Api {
         self.answer(self.node()?.peers()).await
     }
 
+    async fn show_service_paths(
+        &self,
+        _: Request<proto::ops::ShowServicePathsRequest>,
+    ) -> Reply<proto::ops::ServicePathsReply> {
+        self.answer(self.node()?.service_paths()).await
+    }
+
     async fn show_processors(&self, _: Request<ShowProcessorsRequest>) -> Reply<ProcessorsReply> {
         self.answer(self.node()?.processors()).await
     }

@@ -9,6 +9,7 @@ mod pages;
 mod peers;
 mod redundancy;
 mod routing;
+mod service_paths;
 
 use ops::{
     Answer, ApiError, Commit, Drill, Header, Maintain, Node, QuorumRecovery, SessionFilter,
@@ -168,6 +169,10 @@ impl Node for Sample {
 
     fn restart_routing(&self, _: String) -> Answer<'_, proto::ops::RestartRoutingReply> {
         Box::pin(async { Ok(routing::restarted()) })
+    }
+
+    fn service_paths(&self) -> Answer<'_, proto::ops::ServicePathsReply> {
+        Box::pin(async { Ok(service_paths::reply()) })
     }
 
     fn peers(&self) -> Answer<'_, PeersReply> {

@@ -22,24 +22,39 @@ impl Nat {
         external: IpAddr,
         now: Instant,
     ) -> Result<Endpoint, DropReason> {
+        self.map_flow_where(key, external, now, |_| true)
+    }
+
+    /// Like [`Nat::map_flow`], but takes only a port that `is_allowed`.
+    pub fn map_flow_where(
+        &mut self,
+        key: &FlowKey,
+        external: IpAddr,
+        now: Instant,
+        is_allowed: impl Fn(u16) -> bool,
+    ) -> Result<Endpoint, DropReason> {
         let address = find(&mut self.addresses, external).ok_or(DropReason::NatNoAddress)?;
         let Some(kind) = SpaceKind::of(key.protocol) else {
-            return address.share(key, 0).ok_or(DropReason::NatConflict);
+            return is_allowed(0)
+                .then(|| address.share(key, 0))
+                .flatten()
+                .ok_or(DropReason::NatConflict);
         };
         if let Some(port) = address.shared_ports.get(key)
+            && is_allowed(port)
             && !address.space(kind).has_sessions_of(key.src)
             && let Some(outside) = address.share(key, port)
         {
             return Ok(outside);
         }
         if let Ok(mapping) = self.map(key.protocol, key.src, external, now) {
-            if self.add_destination(key, mapping.outside) {
+            if is_allowed(mapping.outside.port) && self.add_destination(key, mapping.outside) {
                 return Ok(mapping.outside);
             }
             self.release(key.protocol, key.src, mapping.outside, now);
         }
         find(&mut self.addresses, external)
-            .and_then(|address| address.share_any(key, kind, &mut self.random))
+            .and_then(|address| address.share_any(key, kind, &mut self.random, &is_allowed))
             .ok_or(DropReason::NatExhausted)
     }
 
@@ -127,6 +142,7 @@ impl Address {
         key: &FlowKey,
         kind: SpaceKind,
         random: &mut Random,
+        is_allowed: impl Fn(u16) -> bool,
     ) -> Option<Endpoint> {
         (0..PROBES).find_map(|probe| {
             let port = self.space(kind).any_granted(random)?;
@@ -136,7 +152,8 @@ impl Address {
             } else {
                 port
             };
-            self.share(key, port & !1 | parity & 1)
+            let port = port & !1 | parity & 1;
+            is_allowed(port).then(|| self.share(key, port))?
         })
     }
 

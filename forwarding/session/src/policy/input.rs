@@ -1,10 +1,11 @@
 //! What a policy is compiled from: plain values, resolved for this node.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
 use types::{Giid, Name, Protocol};
+
+use super::routes::RouteSet;
 
 /// Everything that decides about first packets.
 #[derive(Clone, Debug, Default)]
@@ -98,33 +99,12 @@ pub struct AccessRule {
 /// How a service's sessions leave.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Route {
-    /// By these next hops, in order of preference. None at all: the service is not delivered here.
-    Hops(Vec<NextHop>),
+    /// By next hops, or to a NAT target.
+    Hops(RouteSet),
     /// Where the FIB says.
     Learned,
     /// By a peer, between waypoints.
     Peers(svr::Preference),
-}
-
-/// One way out for a service.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct NextHop {
-    /// Egress network-interface.
-    pub interface: Giid,
-    /// Who gets IPv4 packets; `None` means the destination itself is on link.
-    pub gateway_v4: Option<Ipv4Addr>,
-    /// Who gets IPv6 packets; `None` means the destination itself is on link.
-    pub gateway_v6: Option<Ipv6Addr>,
-}
-
-impl NextHop {
-    /// The neighbour that gets packets to `destination`.
-    pub fn neighbor(&self, destination: IpAddr) -> IpAddr {
-        match destination {
-            IpAddr::V4(_) => self.gateway_v4.map_or(destination, IpAddr::V4),
-            IpAddr::V6(_) => self.gateway_v6.map_or(destination, IpAddr::V6),
-        }
-    }
 }
 
 /// What happens to TCP in mid-flow whose session nobody knows (`transport-state-enforcement`).

@@ -1,13 +1,15 @@
 //! Finds the service of a destination.
 //!
 //! Each prefix carries one flat list of candidates: its own services and those of every wider prefix,
-//! in the order in which they are to be tried. So a lookup is one longest match and one walk.
+//! in the order in which they are to be tried. Single ports are indexed, so a
+//! lookup is one longest match, one search and a walk over the port ranges.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 use prefix_trie::joint::map::JointPrefixMap;
-use types::{Name, Protocol};
+use types::{Endpoint, Name, Protocol};
 
 use super::access::Access;
 use super::input::{Route, ServiceInput, Transport, TransportEnforcement};
@@ -23,8 +25,39 @@ pub(crate) struct Service {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Services {
-    services: Vec<Service>,
-    prefixes: JointPrefixMap<IpNet, Vec<Candidate>>,
+    entries: Vec<Service>,
+    prefixes: JointPrefixMap<IpNet, Candidates>,
+    has_forwards: bool,
+}
+
+/// The candidates of one prefix, each with its position in the order of precedence.
+#[derive(Clone, Debug, Default)]
+struct Candidates {
+    single_ports: BTreeMap<(Protocol, u16), (usize, Candidate)>,
+    others: Vec<(usize, Candidate)>,
+}
+
+impl FromIterator<Candidate> for Candidates {
+    fn from_iter<I: IntoIterator<Item = Candidate>>(ordered: I) -> Self {
+        let mut all = Self::default();
+        for (position, candidate) in ordered.into_iter().enumerate() {
+            match &candidate.transport {
+                Some(it) if it.width() == 0 && !it.protocol.is_icmp() => {
+                    all.single_ports
+                        .entry((it.protocol, *it.ports.start()))
+                        .or_insert((position, candidate));
+                }
+                Some(_) | None => all.others.push((position, candidate)),
+            }
+        }
+        all
+    }
+}
+
+impl Service {
+    fn is_forward(&self) -> bool {
+        matches!(&self.route, Route::Hops(routes) if routes.has_target())
+    }
 }
 
 /// A service offered for one transport; `None` is all of them.
@@ -46,12 +79,16 @@ impl Services {
             lists.reverse();
             prefixes.insert(prefix, lists.into_iter().flatten().cloned().collect());
         }
-        let services = inputs.into_iter().map(compile).collect();
-        Self { services, prefixes }
+        let services: Vec<_> = inputs.into_iter().map(compile).collect();
+        Self {
+            has_forwards: services.iter().any(Service::is_forward),
+            entries: services,
+            prefixes,
+        }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Service> {
-        self.services.iter()
+        self.entries.iter()
     }
 
     pub(crate) fn find(
@@ -60,12 +97,32 @@ impl Services {
         protocol: Protocol,
         port: u16,
     ) -> Option<&Service> {
+        self.entries
+            .get(self.candidate(destination, protocol, port)?.service)
+    }
+
+    /// The width of the port range, if the matching service is a port forward.
+    pub(crate) fn forwarded_width(&self, protocol: Protocol, to: Endpoint) -> Option<u16> {
+        let found = self
+            .has_forwards
+            .then(|| self.candidate(to.ip, protocol, to.port))??;
+        let width = found.transport.as_ref().map_or(u16::MAX, Transport::width);
+        self.entries
+            .get(found.service)?
+            .is_forward()
+            .then_some(width)
+    }
+
+    fn candidate(&self, destination: IpAddr, protocol: Protocol, port: u16) -> Option<&Candidate> {
         let (_, candidates) = self.prefixes.get_lpm(&IpNet::from(destination))?;
-        let found = candidates.iter().find(|candidate| {
+        let other = candidates.others.iter().find(|(_, candidate)| {
             let transport = candidate.transport.as_ref();
             transport.is_none_or(|transport| transport.covers(protocol, port))
-        })?;
-        self.services.get(found.service)
+        });
+        let both = other
+            .into_iter()
+            .chain(candidates.single_ports.get(&(protocol, port)));
+        both.min_by_key(|(position, _)| position).map(|(_, it)| it)
     }
 }
 

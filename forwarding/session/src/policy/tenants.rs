@@ -66,3 +66,16 @@ pub(crate) fn covers(ancestor: &Name, tenant: &Name) -> bool {
 pub(crate) fn depth(tenant: &Name) -> usize {
     tenant.as_str().split('.').count()
 }
+
+/// How closely a rule for the tenants `named` fits `tenant`: higher is closer, and a rule that names none fits all at 0.
+pub(crate) fn specificity(named: &[Name], tenant: Option<&Name>) -> Option<usize> {
+    if named.is_empty() {
+        return Some(0);
+    }
+    let tenant = tenant?;
+    named
+        .iter()
+        .filter(|it| covers(it, tenant))
+        .map(depth)
+        .max()
+}

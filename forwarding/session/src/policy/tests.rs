@@ -267,17 +267,25 @@ fn a_verdict_carries_what_its_service_says() {
         interface: Giid(2),
         gateway_v4: Some(gateway),
         gateway_v6: None,
+        pool: None,
     };
+    let route = Route::Hops(RouteSet {
+        routes: vec![ServiceRoute {
+            next_hops: Some(vec![hop.clone()]),
+            ..ServiceRoute::new("s".into())
+        }],
+        source_affinity: false,
+    });
     let policy = policy(vec![ServiceInput {
         source_nat: false,
-        route: Route::Hops(vec![hop]),
+        route: route.clone(),
         enforcement: TransportEnforcement::Allow,
         ..service("s", &["0.0.0.0/0"])
     }]);
     let verdict = classify(&policy, "203.0.113.1", Protocol::TCP, 80).unwrap();
     assert_eq!((verdict.source_nat, verdict.tenant), (false, None));
     assert_eq!(verdict.enforcement, TransportEnforcement::Allow);
-    assert_eq!(verdict.route, &Route::Hops(vec![hop]));
+    assert_eq!(verdict.route, &route);
     assert_eq!(
         hop.neighbor("203.0.113.1".parse().unwrap()),
         IpAddr::V4(gateway)

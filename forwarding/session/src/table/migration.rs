@@ -20,9 +20,9 @@ pub struct Moving {
 }
 
 impl Moving {
-    /// The key with which its opener's packets are sent.
+    /// The key that selects its session processor.
     pub fn key(&self) -> FlowKey {
-        self.session.context()
+        self.session.translation().inside
     }
 }
 

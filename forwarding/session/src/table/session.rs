@@ -332,9 +332,9 @@ impl Session {
         }
     }
 
-    /// Whether it leaves by the interface on which it arrives.
+    /// Whether it leaves by the interface on which it arrives, and replies can bypass the router.
     fn is_one_armed(&self) -> bool {
-        self.ingress == self.forward_interface && self.peered.is_none()
+        self.ingress == self.forward_interface && self.peered.is_none() && self.mapping().is_none()
     }
 
     /// The state of its TCP connection; `None` for other protocols.

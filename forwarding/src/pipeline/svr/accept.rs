@@ -212,16 +212,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             tenant: tenant.as_ref(),
         };
         let verdict = self.admit(word, &from, &context)?;
-        let forward = self.env.forward_hop(&verdict, &context);
-        let forward = forward.filter(|hop| !env.topology.is_broadcast(hop.neighbor));
-        let forward = forward.ok_or(DropReason::NoRoute)?;
+        let (forward, external) = env.peer_egress(&verdict, &context, None)?;
+        if env.topology.is_broadcast(forward.neighbor) {
+            return Err(DropReason::NoRoute);
+        }
         if self.state.is_crowded && !word.is_beside() {
             return self
                 .let_wait(packet, &word.key, verdict.tenant)
                 .map(|()| None);
         }
         self.check_limits(&context)?;
-        let source = self.source_of(word, &context, self.env.external(&verdict, forward)?)?;
+        let source = self.source_of(word, &context, external)?;
         let reverse = answers(&context, source);
         let first = first_segment(word, packet, &context)?;
         let has_been = self.state.table.lookup(&reverse).is_some_and(|hit| {

@@ -135,10 +135,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .policy
             .classify(&from, &context)
             .ok()?;
-        let forward = match self.env.forward_hop(&verdict, &context) {
-            Some(hop) if self.env.external(&verdict, hop).ok()? == hidden_by(session) => hop,
-            Some(_) => return None,
-            None => now.forward.closed(),
+        let forward = match self.env.peer_egress(&verdict, &context, Some(session)) {
+            Ok((hop, external)) if external == hidden_by(session) => hop,
+            Err(DropReason::NoRoute) => now.forward.closed(),
+            Ok(_) | Err(_) => return None,
         };
         let path = self.path_of(slot);
         let key = session.outgoing(Direction::Reverse);

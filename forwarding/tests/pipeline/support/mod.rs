@@ -6,6 +6,7 @@
 pub(crate) mod frames;
 mod out;
 pub(crate) mod plan;
+pub(crate) mod rules;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -328,7 +329,7 @@ impl Bench {
         for change in self.changes() {
             if let SessionChange::Put(record) = &change {
                 let owner = next.shared.steering.shard(
-                    &record.context(),
+                    &session::Translation::of(record).inside,
                     forwarding::state::steering::Arrival::Inside,
                 );
                 next.shards[owner.0].install(&[change], &mut next.out);

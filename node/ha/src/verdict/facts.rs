@@ -97,6 +97,8 @@ pub struct TrafficFaults {
     pub virtual_mac_blocked: Option<String>,
     /// The services and routes without a live next hop.
     pub no_next_hop: Option<String>,
+    /// The IDs of dead gateways and of service paths that fail their probes. The standby adopts them.
+    pub failed_paths: Vec<u64>,
 }
 
 /// The disk under a node's store.

@@ -177,3 +177,8 @@ async fn peers_show_each_path_and_the_sessions_on_them() {
     assert_page("peers", "peers").await;
     assert_page("sessions recovery", "sessions_recovery").await;
 }
+
+#[tokio::test]
+async fn service_paths_show_their_state_and_probes() {
+    assert_page("service_path", "service-path").await;
+}

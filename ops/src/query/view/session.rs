@@ -100,9 +100,14 @@ fn session(
         volume: volume(Direction::Forward),
         ..flow(&record.forward, name(record.ingress), record.source_nat())
     };
+    let is_redirected = record.peering.is_none() && record.reverse.src != record.forward.dst;
     let reverse = Flow {
         volume: volume(Direction::Reverse),
-        ..flow(&record.reverse, name(record.forward_hop.interface), None)
+        ..flow(
+            &record.reverse,
+            name(record.forward_hop.interface),
+            is_redirected.then_some(record.forward.dst),
+        )
     };
     Session {
         id: record.id.to_string(),

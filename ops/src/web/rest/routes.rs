@@ -105,6 +105,7 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     get("/dhcp", "ShowDhcp"),
     get("/neighbors", "ShowNeighbors"),
     get("/peers", "ShowPeers"),
+    get("/service-paths", "ShowServicePaths"),
     get("/routing", "ShowRouting"),
     route(Method::GET, "/routing/fib", "ShowFib", RouteKind::Pages("routes")),
     route(Method::GET, "/routing/rib", "ShowRib", RouteKind::Pages("routes")),

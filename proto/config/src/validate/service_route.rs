@@ -9,6 +9,7 @@ use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
+use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE};
 use crate::schema::interface::GATEWAY;
 use crate::schema::nat::{BIDIRECTIONAL_NAT, HOP_POOL, NAT_TARGET};
 use crate::schema::peer::{INTER_ROUTER_SECURITY, ROUTE_PEER};
@@ -200,7 +201,7 @@ fn check_families(
 
 /// Whether the interface has an address of this family, or gets one by DHCP.
 pub(super) fn has_family(interface: &Interface<'_>, v4: bool) -> bool {
-    v4 && interface.addresses.is_empty()
+    v4 && super::dhcp::is_client(interface.block)
         || interface
             .addresses
             .iter()
@@ -269,6 +270,11 @@ fn warn_of_idle_gateways(router: &Router<'_>, left_by: &[&Block], findings: &mut
         let used = has_peers
             || has_inbound_nat
             || interface.is_host
+            || interface.block.block(&HOST_SERVICE).is_some()
+            || interface
+                .addresses
+                .iter()
+                .any(|it| it.block.block(&ADDRESS_HOST_SERVICE).is_some())
             || left_by.contains(interface.block.path.as_str());
         for address in interface
             .addresses

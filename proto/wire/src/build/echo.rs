@@ -13,7 +13,7 @@ use crate::{ethernet, icmp, ipv4, ipv6};
 
 /// Writes an echo request into `out`, between a sender and a receiver, whose MAC address may be that of the way to it. `None`
 /// when the addresses are of two families.
-pub(crate) fn echo_request(
+pub fn echo_request(
     out: &mut Vec<u8>,
     from: (MacAddr, IpAddr),
     to: (MacAddr, IpAddr),

@@ -24,7 +24,7 @@ pub(crate) use arp::arp_probe;
 pub use arp::{arp_reply, arp_request, arp_request_to, gratuitous_arp};
 pub use bfd::{Ends, bfd_control};
 pub use echo::echo_reply_in_place;
-pub(crate) use echo::echo_request;
+pub use echo::echo_request;
 pub use fragments::{FragmentError, fragments};
 pub use icmp_error::{Refusal, icmp_error, icmp_error_allowed};
 pub(crate) use ndp::duplicate_probe;

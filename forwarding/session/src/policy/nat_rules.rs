@@ -1,0 +1,170 @@
+//! NAT rules that belong to interfaces: source NAT pools, 1:1 mappings and proxied addresses.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use ipnet::IpNet;
+use prefix_trie::joint::JointPrefixMap;
+use types::{Giid, Name};
+
+use super::tenants::specificity;
+
+/// Source addresses by tenant.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct NatPool(pub Vec<PoolEntry>);
+
+/// One prefix of a pool.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct PoolEntry {
+    /// Its addresses.
+    pub prefix: IpNet,
+    /// Ports come from port blocks; otherwise a session keeps its source port where it can.
+    pub is_dynamic: bool,
+    /// The tenants that use it; empty for those that no entry names.
+    pub tenants: Vec<Name>,
+}
+
+/// A 1:1 mapping between two prefixes of equal length.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct StaticMapping {
+    /// The interface behind which the hosts are.
+    pub inner: Giid,
+    /// The only egress on which their source is translated; `None` for all.
+    pub outer: Option<Giid>,
+    /// The hosts' own addresses.
+    pub local: IpNet,
+    /// Their public addresses.
+    pub remote: IpNet,
+}
+
+/// The rules of one interface.
+#[derive(Clone, Debug, Default)]
+pub struct InterfaceRules {
+    /// The pool of sessions whose next hop names none.
+    pub default_pool: Option<Arc<NatPool>>,
+    /// Every pool that is used here.
+    pub pools: Vec<Arc<NatPool>>,
+    /// NAT addresses for which the interface answers ARP and neighbour solicitations.
+    pub proxied: Vec<IpNet>,
+    /// The first one of its family gets replies for which the FIB has no route through this interface.
+    pub gateways: Vec<IpAddr>,
+    /// The interface is one of several uplinks, so untranslated sessions use `gateways` too.
+    pub is_multi_wan: bool,
+}
+
+/// The rules of all interfaces, indexed.
+#[derive(Clone, Debug, Default)]
+pub struct NatRules {
+    interfaces: BTreeMap<Giid, InterfaceRules>,
+    /// The interfaces with a pool, sorted. Steering reads this for each packet.
+    pooled: Vec<Giid>,
+    by_local: JointPrefixMap<IpNet, StaticMapping>,
+    by_remote: JointPrefixMap<IpNet, StaticMapping>,
+}
+
+impl NatPool {
+    /// The address of `source`. A host always gets the same one (RFC 4787 REQ-2).
+    pub fn address_for(&self, tenant: Option<&Name>, source: IpAddr) -> Option<IpAddr> {
+        let of_family = self
+            .0
+            .iter()
+            .filter(|it| it.prefix.addr().is_ipv4() == source.is_ipv4());
+        let (_, prefix) = of_family
+            .filter_map(|it| Some((specificity(&it.tenants, tenant)?, it.prefix)))
+            .max()?;
+        Some(with_host_bits(prefix, to_bits(source)))
+    }
+}
+
+impl NatRules {
+    /// Indexes the rules. Neither the local nor the remote prefixes of `mappings` may overlap.
+    pub fn new(mut interfaces: BTreeMap<Giid, InterfaceRules>, mappings: &[StaticMapping]) -> Self {
+        let mut rules = Self::default();
+        for (giid, interface) in &mut interfaces {
+            interface.proxied = IpNet::aggregate(&interface.proxied);
+            interface.proxied.sort_unstable();
+            rules
+                .pooled
+                .extend((!interface.pools.is_empty()).then_some(giid));
+        }
+        for mapping in mappings {
+            rules.by_local.insert(mapping.local, *mapping);
+            rules.by_remote.insert(mapping.remote, *mapping);
+        }
+        Self {
+            interfaces,
+            ..rules
+        }
+    }
+
+    /// The rules of one interface.
+    pub fn interface(&self, giid: Giid) -> Option<&InterfaceRules> {
+        self.interfaces.get(&giid)
+    }
+
+    /// Whether some sessions leave `interface` with a pool address.
+    pub fn has_pool(&self, interface: Giid) -> bool {
+        self.pooled.binary_search(&interface).is_ok()
+    }
+
+    /// The entries of all pools that are used on `interface`.
+    pub fn pool_entries(&self, interface: Giid) -> impl Iterator<Item = &PoolEntry> {
+        self.interface(interface)
+            .into_iter()
+            .flat_map(|it| &it.pools)
+            .flat_map(|pool| &pool.0)
+    }
+
+    /// Whether `interface` answers ARP or neighbour solicitations for the NAT address `address`.
+    pub fn is_proxied(&self, interface: Giid, address: IpAddr) -> bool {
+        self.interface(interface).is_some_and(|it| {
+            let at = it
+                .proxied
+                .partition_point(|prefix| prefix.broadcast() < address);
+            it.proxied
+                .get(at)
+                .is_some_and(|prefix| prefix.contains(&address))
+        })
+    }
+
+    /// The inner interface and the local address behind a 1:1 public address.
+    pub fn to_local(&self, address: IpAddr) -> Option<(Giid, IpAddr)> {
+        let (_, mapping) = self.by_remote.get_lpm(&address.into())?;
+        Some((
+            mapping.inner,
+            with_host_bits(mapping.local, to_bits(address)),
+        ))
+    }
+
+    /// The 1:1 public address of `source`, for a session from `ingress` to `egress`.
+    pub fn to_remote(&self, ingress: Giid, egress: Giid, source: IpAddr) -> Option<IpAddr> {
+        let (_, mapping) = self.by_local.get_lpm(&source.into())?;
+        let applies = mapping.inner == ingress
+            && mapping
+                .outer
+                .map_or(egress != ingress, |outer| outer == egress);
+        applies.then(|| with_host_bits(mapping.remote, to_bits(source)))
+    }
+}
+
+/// Every address of `prefix`, including the first and the last.
+pub fn addresses_of(prefix: IpNet) -> impl Iterator<Item = IpAddr> {
+    (0..=to_bits(prefix.hostmask())).map(move |host| with_host_bits(prefix, host))
+}
+
+pub(super) fn to_bits(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(ip) => ip.to_bits().into(),
+        IpAddr::V6(ip) => ip.to_bits(),
+    }
+}
+
+fn with_host_bits(prefix: IpNet, host: u128) -> IpAddr {
+    let bits = to_bits(prefix.network()) | host & to_bits(prefix.hostmask());
+    let [.., a, b, c, d] = bits.to_be_bytes();
+    match prefix {
+        IpNet::V4(_) => Ipv4Addr::new(a, b, c, d).into(),
+        IpNet::V6(_) => Ipv6Addr::from_bits(bits).into(),
+    }
+}

@@ -1,0 +1,176 @@
+//! The service-routes of one service, and the choice among their paths.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use types::digest::mix;
+use types::{Endpoint, FlowKey, Giid, Hop, Name};
+
+use super::nat_rules::{NatPool, to_bits};
+use super::tenants::specificity;
+
+/// The service-routes of a service that name next hops or a NAT target.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct RouteSet {
+    /// In configuration order. Empty if this router does not deliver the service.
+    pub routes: Vec<ServiceRoute>,
+    /// Load sharing ignores the source port, so that one host uses one path.
+    pub source_affinity: bool,
+}
+
+/// One service-route.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct ServiceRoute {
+    /// Its name.
+    pub name: Name,
+    /// The lowest value wins.
+    pub priority: u32,
+    /// Its share of new sessions among routes of equal priority.
+    pub weight: u16,
+    /// The tenants that use it; empty for those that no route names.
+    pub tenants: Vec<Name>,
+    /// The translated destination address.
+    pub target: Option<IpAddr>,
+    /// The translated destination port.
+    pub target_port: Option<u16>,
+    /// In order of preference; `None` leaves the next hop to the FIB.
+    pub next_hops: Option<Vec<NextHop>>,
+}
+
+/// An egress interface with its gateways.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct NextHop {
+    /// The egress network-interface.
+    pub interface: Giid,
+    /// The IPv4 gateway; `None` if destinations are on link.
+    pub gateway_v4: Option<Ipv4Addr>,
+    /// The IPv6 gateway; `None` if destinations are on link.
+    pub gateway_v6: Option<Ipv6Addr>,
+    /// Replaces the interface's source NAT.
+    pub pool: Option<Arc<NatPool>>,
+}
+
+/// Identifies a service-route's path by one interface in one address family. Both nodes compute the same value.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct PathId(pub u64);
+
+/// A path that a flow could take.
+#[derive(Clone, Copy, Debug)]
+pub struct Egress<'a> {
+    /// The next hop.
+    pub hop: Hop,
+    /// The destination after translation.
+    pub destination: Endpoint,
+    /// The next hop's source NAT pool.
+    pub pool: Option<&'a NatPool>,
+    /// No failure of the path is known.
+    pub is_live: bool,
+}
+
+impl NextHop {
+    /// The neighbour that gets packets to `destination`.
+    pub fn neighbor(&self, destination: IpAddr) -> IpAddr {
+        match destination {
+            IpAddr::V4(_) => self.gateway_v4.map_or(destination, IpAddr::V4),
+            IpAddr::V6(_) => self.gateway_v6.map_or(destination, IpAddr::V6),
+        }
+    }
+}
+
+impl ServiceRoute {
+    /// A route for all tenants that follows the FIB and translates nothing.
+    pub const fn new(name: Name) -> Self {
+        Self {
+            name,
+            priority: 0,
+            weight: 1,
+            tenants: Vec::new(),
+            target: None,
+            target_port: None,
+            next_hops: None,
+        }
+    }
+
+    /// Where it delivers packets for `original`; `None` if its target is of the other address family.
+    pub fn destination(&self, original: Endpoint) -> Option<Endpoint> {
+        let ip = self.target.unwrap_or(original.ip);
+        (ip.is_ipv4() == original.ip.is_ipv4())
+            .then(|| Endpoint::new(ip, self.target_port.unwrap_or(original.port)))
+    }
+
+    /// The ID of its path by `hop`. It is part of the peer status message, so the formula must not change.
+    pub fn path_id(&self, hop: Hop) -> PathId {
+        let seed = mix(u64::from(hop.interface.0) << 1 | u64::from(hop.neighbor.is_ipv6()));
+        PathId(
+            self.name
+                .as_str()
+                .bytes()
+                .fold(seed, |hash, byte| mix(hash ^ u64::from(byte))),
+        )
+    }
+}
+
+impl RouteSet {
+    /// Whether any route translates the destination.
+    pub fn has_target(&self) -> bool {
+        self.routes.iter().any(|route| route.target.is_some())
+    }
+
+    /// The routes that name `tenant` or its closest ancestor; if there are none, those that name no tenant.
+    pub fn for_tenant<'a>(
+        &'a self,
+        tenant: Option<&'a Name>,
+    ) -> impl Iterator<Item = &'a ServiceRoute> + Clone {
+        let fit = move |route: &ServiceRoute| specificity(&route.tenants, tenant);
+        let best = self.routes.iter().filter_map(fit).max();
+        self.routes
+            .iter()
+            .filter(move |route| best.is_some() && fit(route) == best)
+    }
+
+    /// Chooses the path of a flow: live before dead, then by priority, then by weight. `resolve` gives a route's best path.
+    ///
+    /// An existing session, whose path `is_current`, keeps it among equals, and keeps a live NAT target at any priority.
+    pub fn choose<'a>(
+        &'a self,
+        (tenant, key): (Option<&'a Name>, &FlowKey),
+        resolve: impl Fn(&'a ServiceRoute) -> Option<Egress<'a>>,
+        is_current: impl Fn(&Egress<'a>) -> bool,
+    ) -> Option<Egress<'a>> {
+        let (mut best, mut total, mut hash) = (None, 0, self.hash(key));
+        for route in self.for_tenant(tenant) {
+            let Some(egress) = resolve(route) else {
+                continue;
+            };
+            let is_current = is_current(&egress);
+            let is_pinned = is_current && route.target.is_some();
+            let rank = (!egress.is_live, !is_pinned, route.priority, !is_current);
+            match best {
+                Some((known, _)) if known < rank => continue,
+                Some((known, _)) if known == rank => {}
+                Some(_) | None => total = 0,
+            }
+            // Weighted reservoir sampling needs one pass and no allocation.
+            let weight = u64::from(route.weight.max(1));
+            (total, hash) = (total + weight, mix(hash));
+            if hash % total < weight {
+                best = Some((rank, egress));
+            }
+        }
+        best.map(|(_, egress)| egress)
+    }
+
+    /// The destination is left out, so that a socket has one public address for all its peers (RFC 4787 REQ-1).
+    fn hash(&self, key: &FlowKey) -> u64 {
+        let port = if self.source_affinity {
+            0
+        } else {
+            key.src.port
+        };
+        let address = to_bits(key.src.ip).to_be_bytes();
+        let halves = address.as_chunks().0.iter();
+        halves.fold(mix(port.into()), |hash, half| {
+            mix(hash ^ u64::from_be_bytes(*half))
+        })
+    }
+}

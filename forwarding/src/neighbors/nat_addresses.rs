@@ -1,0 +1,47 @@
+//! Announces NAT addresses by gratuitous ARP and unsolicited neighbour advertisements.
+//!
+//! Neighbours need them when an address is new, and after a takeover with `use-physical-address`.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use types::{Epoch, Giid};
+use wire::{arp, build, ndp};
+
+use crate::model::plan::Interface;
+
+/// Rounds in which a change is announced.
+const REPEATS: u8 = 2;
+
+/// For each interface, the epoch and addresses that were last announced, and how often.
+#[derive(Default)]
+pub(crate) struct Announcements(BTreeMap<Giid, (Option<Epoch>, Vec<IpAddr>, u8)>);
+
+impl Announcements {
+    /// Runs once a second, and passes the frames that are due to `send`. `epoch` is `None` on the standby.
+    pub(crate) fn round(
+        &mut self,
+        interface: &Interface,
+        epoch: Option<Epoch>,
+        mut send: impl FnMut(&[u8]),
+    ) {
+        let (known_epoch, addresses, rounds) = self.0.entry(interface.plan.giid).or_default();
+        if *known_epoch != epoch || *addresses != interface.plan.nat_addresses {
+            addresses.clone_from(&interface.plan.nat_addresses);
+            (*known_epoch, *rounds) = (epoch, 0);
+        }
+        if epoch.is_none() || *rounds == REPEATS {
+            return;
+        }
+        *rounds += 1;
+        let mut frame = Vec::new();
+        for &address in &*addresses {
+            let mac = interface.forwarding_mac(address);
+            match address {
+                IpAddr::V4(ip) => build::arp_request(&mut frame, arp::Station { mac, ip }, ip),
+                IpAddr::V6(ip) => build::unsolicited_na(&mut frame, ndp::Station { mac, ip }),
+            }
+            send(&frame);
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Finds the path of replies, which is also the check against spoofed sources and relaying.
+
+use std::net::IpAddr;
+
+use session::Verdict;
+use session::table::Hops;
+use types::{DropReason, FlowKey, Hop};
+
+use super::decision::ingress;
+use crate::model::plan::Interface;
+use crate::state::env::Env;
+
+impl Env {
+    /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
+    pub(super) fn reply_hop(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+    ) -> Result<Hop, DropReason> {
+        self.reverse_hop(interface, key)
+            .or_else(|reason| self.reply_gateway(interface, key).ok_or(reason))
+            .or_else(|_| self.return_hop(interface, key))
+    }
+
+    /// The gateway of `interface`, unless the source belongs to an internal or a blackholed network.
+    fn reply_gateway(&self, interface: &Interface, key: &FlowKey) -> Option<Hop> {
+        let (plan, source) = (&self.topology.plan, key.src.ip);
+        let is_external = plan
+            .fib
+            .lookup_with(&self.routing.fib, source)
+            .is_none_or(|route| {
+                route.prefix.prefix_len() == 0
+                    || route
+                        .path
+                        .target()
+                        .hops()
+                        .iter()
+                        .any(|hop| self.is_uplink(hop.interface))
+            });
+        let gateways = &plan.policy.nat().interface(interface.plan.giid)?.gateways;
+        let neighbor = *gateways
+            .iter()
+            .find(|it| it.is_ipv4() == source.is_ipv4())?;
+        is_external.then_some(Hop {
+            interface: interface.plan.giid,
+            neighbor,
+        })
+    }
+
+    /// Whether `interface` is one of several uplinks of a service.
+    pub(super) fn is_multi_wan(&self, interface: types::Giid) -> bool {
+        self.topology
+            .plan
+            .policy
+            .nat()
+            .interface(interface)
+            .is_some_and(|it| it.is_multi_wan)
+    }
+
+    /// Whether `interface` has source NAT or is one of several uplinks.
+    pub(super) fn is_uplink(&self, interface: types::Giid) -> bool {
+        self.is_multi_wan(interface)
+            || self
+                .topology
+                .by_giid(interface)
+                .is_some_and(|it| self.topology.translates(it))
+    }
+
+    /// The route back to the source through the ingress interface: the strict reverse path check of RFC 3704.
+    pub(super) fn reverse_hop(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+    ) -> Result<Hop, DropReason> {
+        let hop = self.route(key.src.ip, key, |giid| giid == interface.plan.giid);
+        hop.ok_or(DropReason::MartianSource)
+    }
+
+    /// The route back to the source, through the ingress interface or an equivalent one.
+    pub(super) fn return_hop(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+    ) -> Result<Hop, DropReason> {
+        self.reverse_hop(interface, key).or_else(|reason| {
+            let is_equivalent = |giid| {
+                self.topology
+                    .by_giid(giid)
+                    .is_some_and(|other| self.are_equivalent(interface, other, key.src.ip))
+            };
+            let hop = self.route(key.src.ip, key, is_equivalent);
+            // A host of a connected subnet cannot be behind another interface.
+            hop.filter(|hop| hop.neighbor != key.src.ip).ok_or(reason)
+        })
+    }
+
+    /// Whether `source` gains no access by arriving on `one` instead of `other`.
+    fn are_equivalent(&self, one: &Interface, other: &Interface, source: IpAddr) -> bool {
+        let policy = &self.topology.plan.policy;
+        let tenant = policy.tenant(&ingress(one), source);
+        let is_internet = || {
+            let route = self
+                .topology
+                .plan
+                .fib
+                .lookup_with(&self.routing.fib, source);
+            route.is_some_and(|it| it.prefix.prefix_len() == 0)
+        };
+        self.topology.translates(one) == self.topology.translates(other)
+            && tenant == policy.tenant(&ingress(other), source)
+            && (tenant.is_some() || is_internet())
+    }
+
+    /// Whether a host on an uplink would use the router to reach an uplink. A public service alone must not allow that.
+    pub(super) fn is_relay(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+        verdict: &Verdict<'_>,
+        Hops { forward, reverse }: Hops,
+    ) -> bool {
+        let ingress = interface.plan.giid;
+        if reverse.interface != ingress {
+            let egress = self.topology.by_giid(forward.interface);
+            return [ingress, reverse.interface].contains(&forward.interface)
+                || self.topology.translates(interface)
+                    && egress.is_some_and(|it| self.topology.translates(it));
+        }
+        if self.is_multi_wan(ingress)
+            && self.is_uplink(forward.interface)
+            && verdict.tenant.is_none()
+        {
+            return true;
+        }
+        if forward.interface != ingress {
+            return false;
+        }
+        // Only a default route leads to the unspecified address.
+        let unspecified = Hop {
+            neighbor: key.src.ip,
+            ..forward
+        }
+        .closed()
+        .neighbor;
+        let has_default = self
+            .route(unspecified, key, |giid| giid == ingress)
+            .is_some();
+        let is_local_tenant = verdict.tenant.is_some() && reverse.neighbor == key.src.ip;
+        self.topology.translates(interface) || has_default && !is_local_tenant
+    }
+}

@@ -1,0 +1,63 @@
+//! Keeps source NAT mappings and steering aliases in step with the session tables.
+
+use nat::{Nat, Reserved};
+use parking_lot::MutexGuard;
+use session::Translation;
+use types::{Instant, SessionRecord};
+
+use super::shared::Shared;
+
+/// A series of updates. It takes the NAT lock when the first one needs it, and holds it until it is dropped.
+pub(crate) struct NatBatch<'a> {
+    shared: &'a Shared,
+    nat: Option<MutexGuard<'a, Nat>>,
+    now: Instant,
+}
+
+impl<'a> NatBatch<'a> {
+    pub(crate) const fn new(shared: &'a Shared, now: Instant) -> Self {
+        Self {
+            shared,
+            nat: None,
+            now,
+        }
+    }
+
+    /// Records the translation of a replicated session.
+    pub(crate) fn reserve(&mut self, session: &Translation) {
+        let (aliases, inside, now) = (&self.shared.steering.aliases, session.inside, self.now);
+        if let Some(request) = session.request_key() {
+            aliases.insert(request, inside);
+        }
+        let Some(reply) = session.reply_key() else {
+            return;
+        };
+        let reserved = self.nat().reserve_flow(&inside, reply.dst, now);
+        if let Reserved::Conflict { holder } = reserved {
+            tracing::warn!(inside = %inside.src, outside = %reply.dst, %holder, "NAT port conflict: two inside endpoints map to one port");
+        }
+        if reserved == Reserved::Foreign || session.destination.is_some() {
+            aliases.insert(reply, inside);
+        }
+    }
+
+    /// Releases the translation of a session that has ended or was not opened.
+    pub(crate) fn release(&mut self, session: &Translation) {
+        let now = self.now;
+        self.shared.steering.aliases.remove(session);
+        if let Some(outside) = session.source {
+            self.nat().release_flow(&session.inside, outside, now);
+        }
+    }
+
+    /// Releases the translations of `gone`, and empties it.
+    pub(crate) fn release_all(&mut self, gone: &mut Vec<SessionRecord>) {
+        for record in gone.drain(..) {
+            self.release(&Translation::of(&record));
+        }
+    }
+
+    pub(crate) fn nat(&mut self) -> &mut Nat {
+        self.nat.get_or_insert_with(|| self.shared.nat.lock())
+    }
+}

@@ -1,0 +1,70 @@
+//! Sends reachability probes and announcements of NAT addresses through the neighbour task's sockets.
+
+use types::Instant;
+
+use super::{NeighborActor, Source};
+use crate::io::port::Offload;
+use crate::model::routing::ProbeTarget;
+use crate::neighbors::path_probes::ECHO_ID;
+
+impl NeighborActor {
+    /// Pings the targets that are due. The source is the shared address, so only the active node probes a shared interface.
+    pub(super) fn probe_paths(&mut self, now: Instant) {
+        let (routing, parts) = (self.shared.routing.load_full(), self.gates.parts());
+        let all = routing
+            .next_hops
+            .probe_targets
+            .iter()
+            .map(|(target, interval)| (*target, *interval));
+        let targets: Vec<_> = all
+            .filter(|(target, _)| {
+                let interface = self.topology.by_giid(target.hop.interface);
+                interface.is_some_and(|it| !it.plan.shared || parts[it.plan.group].has_role())
+            })
+            .collect();
+        for (target, _) in &targets {
+            let (interface, ip) = (target.hop.interface, target.hop.neighbor);
+            let event = match self.machine.lookup(interface, ip) {
+                Some(_) => neighbor::Event::Used { interface, ip },
+                None => neighbor::Event::Needed { interface, ip },
+            };
+            self.feed(event, Source::Ourselves, now);
+        }
+        let due = self.shared.path_probes.lock().round(&targets, now);
+        for (target, sequence) in due {
+            // A probe that cannot be sent counts as lost.
+            self.send_probe(target, sequence);
+        }
+    }
+
+    fn send_probe(
+        &mut self,
+        ProbeTarget { address, hop }: ProbeTarget,
+        sequence: u16,
+    ) -> Option<()> {
+        let interface = self.topology.by_giid(hop.interface)?;
+        // Behind a link-local gateway, the source must still be routable.
+        let is_link_local =
+            matches!(hop.neighbor, std::net::IpAddr::V6(ip) if ip.is_unicast_link_local());
+        let source = interface
+            .source_for(if is_link_local { address } else { hop.neighbor })?
+            .ip;
+        let from = (interface.forwarding_mac(address), source);
+        let to = (self.machine.lookup(hop.interface, hop.neighbor)?, address);
+        wire::build::echo_request(&mut self.state.scratch, from, to, (ECHO_ID, sequence))?;
+        self.senders
+            .queue(interface.port, &self.state.scratch, Offload::None);
+        Some(())
+    }
+
+    pub(super) fn announce_nat_addresses(&mut self) {
+        let parts = self.gates.parts();
+        for interface in &self.topology.interfaces {
+            let part = parts[interface.plan.group];
+            let epoch = part.epoch().filter(|_| part.has_role());
+            self.state.announcements.round(interface, epoch, |frame| {
+                self.senders.queue(interface.port, frame, Offload::None);
+            });
+        }
+    }
+}

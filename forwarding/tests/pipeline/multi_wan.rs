@@ -1,0 +1,164 @@
+//! Several routes for one service. The DMZ is the second uplink, without source NAT.
+
+use std::sync::Arc;
+
+use forwarding::{NextHops, Routing};
+use session::policy::{Route, ServiceRoute};
+use types::{DropReason, Giid, Hop};
+
+use crate::support::frames::Build;
+use crate::support::rules::{REMOTE, forward, service, two_uplinks, uplink};
+use crate::support::{
+    Bench, CLIENT, DMZ, DMZ_DEVICE, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, from_client,
+};
+
+fn bench(routes: [ServiceRoute; 2]) -> Bench {
+    let services = vec![
+        service("0.0.0.0/0", routes.into()),
+        service("192.0.2.0/24", Vec::new()),
+        forward("198.51.100.1", 8080, &[CLIENT]),
+    ];
+    Bench::with_rules(services, two_uplinks())
+}
+
+fn with_backup() -> Bench {
+    bench([uplink(DMZ_HOST, 2, 1), uplink(SERVER, 1, 1)])
+}
+
+/// How many of 400 UDP flows leave by the WAN.
+fn on_wan(bench: &mut Bench) -> usize {
+    (20_000..20_400)
+        .filter(|port| {
+            bench.pass(LAN, from_client(REMOTE).udp(*port, 53, b""))[..6] == SERVER_MAC.0
+        })
+        .count()
+}
+
+fn fail_probes(bench: &mut Bench, paths: &[(u16, &str)]) {
+    let id = |(giid, gateway): &(u16, &str)| {
+        uplink(gateway, 1, 1).path_id(Hop {
+            interface: Giid(*giid),
+            neighbor: gateway.parse().unwrap(),
+        })
+    };
+    let next_hops = Arc::new(NextHops {
+        failed_paths: paths.iter().map(id).collect(),
+        ..NextHops::default()
+    });
+    bench.shared.routing.store(Arc::new(Routing {
+        next_hops,
+        ..Routing::default()
+    }));
+    bench.begin();
+}
+
+#[test]
+fn equal_routes_share_by_weight_and_new_weights_move_no_session() {
+    let mut bench = bench([uplink(SERVER, 1, 3), uplink(DMZ_HOST, 1, 1)]);
+    let share = on_wan(&mut bench);
+    assert!((270..330).contains(&share), "{share}");
+    bench.commit(
+        vec![service(
+            "0.0.0.0/0",
+            vec![uplink(SERVER, 1, 1), uplink(DMZ_HOST, 1, 9)],
+        )],
+        two_uplinks(),
+    );
+    assert_eq!(on_wan(&mut bench), share);
+}
+
+#[test]
+fn source_affinity_keeps_a_host_on_one_route() {
+    let mut internet = service(
+        "0.0.0.0/0",
+        vec![uplink(SERVER, 1, 1), uplink(DMZ_HOST, 1, 1)],
+    );
+    if let Route::Hops(set) = &mut internet.route {
+        set.source_affinity = true;
+    }
+    assert!(matches!(
+        on_wan(&mut Bench::with_rules(vec![internet], two_uplinks())),
+        0 | 400
+    ));
+}
+
+#[test]
+fn flows_leave_a_failed_path_only_for_a_live_one() {
+    let mut bench = with_backup();
+    assert_eq!(on_wan(&mut bench), 400);
+    fail_probes(&mut bench, &[(2, SERVER), (3, DMZ_HOST)]);
+    assert_eq!(on_wan(&mut bench), 400);
+    fail_probes(&mut bench, &[(2, SERVER)]);
+    assert_eq!(on_wan(&mut bench), 0);
+}
+
+#[test]
+fn an_idle_connection_on_a_failed_path_is_reset() {
+    let mut bench = with_backup();
+    bench.handshake(50_000);
+    fail_probes(&mut bench, &[(2, SERVER)]);
+    bench.revalidate();
+    assert_eq!((bench.sessions(), bench.only_sent().0), (0, LAN));
+    let challenge_ack = from_client(SERVER).tcp((50_000, 443), 0x10, 2, 10, b"");
+    assert_eq!(
+        bench.receive(LAN, challenge_ack),
+        Err(DropReason::MidFlowTcp)
+    );
+    assert_ne!(bench.only_sent().1[47] & 0x04, 0);
+}
+
+#[test]
+fn an_uplink_that_loses_its_address_is_not_used() {
+    let mut bench = with_backup();
+    assert_eq!(on_wan(&mut bench), 400);
+    let mut plan = bench.topology.plan.clone();
+    plan.interfaces[1].addresses.clear();
+    bench.reconfigure(plan);
+    assert_eq!(on_wan(&mut bench), 0);
+}
+
+#[test]
+fn a_named_tenant_uses_only_its_own_routes_even_when_they_fail() {
+    for (tenant, expected) in [("staff", 400), ("guest", 0), ("lobby.guest", 0)] {
+        let mut bench = bench([
+            uplink(SERVER, 1, 1),
+            ServiceRoute {
+                tenants: vec!["guest".into()],
+                ..uplink(DMZ_HOST, 1, 1)
+            },
+        ]);
+        let mut plan = bench.topology.plan.clone();
+        plan.interfaces[0].tenant = Some(tenant.into());
+        bench.reconfigure(plan);
+        assert_eq!(on_wan(&mut bench), expected);
+        fail_probes(&mut bench, &[(3, DMZ_HOST)]);
+        assert_eq!(on_wan(&mut bench), expected);
+    }
+}
+
+#[test]
+fn replies_leave_by_the_uplink_of_the_request() {
+    for (public, port) in [("198.51.100.1", 8080), (CLIENT, 80)] {
+        let mut bench = with_backup();
+        bench.pass(
+            DMZ,
+            Build::new(DMZ_MAC, DMZ_DEVICE, REMOTE, public).udp(9, port, b""),
+        );
+        let expected = Build::new(DMZ_DEVICE, DMZ_MAC, public, REMOTE).ttl(63);
+        assert_eq!(
+            bench.pass(LAN, from_client(REMOTE).udp(80, 9, b"")),
+            expected.udp(port, 9, b"")
+        );
+    }
+}
+
+#[test]
+fn a_public_service_does_not_relay_between_uplinks() {
+    for (source, reason) in [
+        (REMOTE, DropReason::MartianSource),
+        (DMZ_HOST, DropReason::RelayDenied),
+    ] {
+        let frame = Build::new(DMZ_MAC, DMZ_DEVICE, source, "198.19.0.8").udp(1, 2, b"");
+        assert_eq!(with_backup().receive(DMZ, frame), Err(reason));
+    }
+}

@@ -1,0 +1,169 @@
+//! Compiles the NAT rules of a node's interfaces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use config::valid::{PoolType, Router, StaticTarget};
+use forwarding::InterfacePlan;
+use ipnet::IpNet;
+use session::policy::{InterfaceRules, NatRules, Route, ServiceInput, StaticMapping, addresses_of};
+use types::Giid;
+
+use super::service_routes::{Resolver, is_on_link};
+
+/// NAT addresses that one interface announces. It answers for further ones too.
+const MAX_ANNOUNCED: usize = 256;
+
+/// Gateways with their interfaces, ordered by the length of the prefix that they serve.
+type Gateways = BTreeSet<(u8, Giid, IpAddr)>;
+
+pub(super) fn compile(
+    resolver: &Resolver<'_>,
+    router: &Router,
+    services: &[ServiceInput],
+) -> NatRules {
+    let mappings = mappings(resolver);
+    let mut public: BTreeSet<IpNet> = mappings.iter().map(|it| it.remote).collect();
+    for service in services {
+        if matches!(&service.route, Route::Hops(set) if set.has_target()) {
+            public.extend(
+                service
+                    .prefixes
+                    .iter()
+                    .filter(|it| it.network() == it.broadcast()),
+            );
+        }
+    }
+    let mut gateways = static_gateways(router);
+    let mut rules = from_next_hops(services, &mut gateways);
+    for interface in resolver.interfaces.values() {
+        let entry = rules.entry(interface.giid).or_default();
+        entry.default_pool = interface
+            .egress_pool
+            .as_ref()
+            .and_then(|it| resolver.pools.get(it))
+            .cloned();
+        entry.pools.extend(entry.default_pool.clone());
+        entry.gateways = interface
+            .addresses
+            .iter()
+            .filter_map(|it| it.gateway)
+            .collect();
+        let routers = gateways
+            .iter()
+            .filter(|(_, giid, _)| *giid == interface.giid);
+        // A router on an inner interface does not lead to the Internet.
+        let upstream = routers
+            .clone()
+            .filter(|(length, ..)| *length == 0 || interface.source_nat);
+        entry.gateways.extend(upstream.map(|(.., ip)| ip));
+        let is_router = |ip| entry.gateways.contains(&ip) || routers.clone().any(|it| it.2 == ip);
+        let on_link = public
+            .iter()
+            .copied()
+            .filter(|it| is_on_link(interface, *it) && !is_router(it.addr()));
+        let pooled = entry.pools.iter().flat_map(|it| &it.0).map(|it| it.prefix);
+        let mapped = mappings
+            .iter()
+            .filter(|it| it.outer == Some(interface.giid))
+            .map(|it| it.remote);
+        entry.proxied = on_link.chain(pooled).chain(mapped).collect();
+    }
+    NatRules::new(rules, &mappings)
+}
+
+/// The pools and uplinks that service-routes name. Their gateways are added to `gateways`.
+fn from_next_hops(
+    services: &[ServiceInput],
+    gateways: &mut Gateways,
+) -> BTreeMap<Giid, InterfaceRules> {
+    let mut rules = BTreeMap::<Giid, InterfaceRules>::new();
+    for service in services {
+        let Route::Hops(set) = &service.route else {
+            continue;
+        };
+        let length = service
+            .prefixes
+            .iter()
+            .map(IpNet::prefix_len)
+            .min()
+            .unwrap_or(u8::MAX);
+        for hop in set
+            .routes
+            .iter()
+            .flat_map(|it| it.next_hops.iter().flatten())
+        {
+            let entry = rules.entry(hop.interface).or_default();
+            entry.is_multi_wan |= length == 0 && set.routes.len() > 1 && !set.has_target();
+            let new_pool = hop.pool.clone().filter(|it| !entry.pools.contains(it));
+            entry.pools.extend(new_pool);
+            let both = hop
+                .gateway_v4
+                .map(IpAddr::V4)
+                .into_iter()
+                .chain(hop.gateway_v6.map(IpAddr::V6));
+            gateways.extend(both.map(|ip| (length, hop.interface, ip)));
+        }
+    }
+    rules
+}
+
+fn static_gateways(router: &Router) -> Gateways {
+    let mut all = BTreeSet::new();
+    for route in &router.static_routes {
+        if let StaticTarget::Gateway { gateway, via } = &route.target {
+            all.extend(
+                via.iter()
+                    .map(|it| (route.prefix.prefix_len(), it.giid, *gateway)),
+            );
+        }
+    }
+    all
+}
+
+fn mappings(resolver: &Resolver<'_>) -> Vec<StaticMapping> {
+    let mut all = Vec::new();
+    for inner in resolver.interfaces.values() {
+        for mapping in &inner.bidirectional_nat {
+            let outer = match &mapping.egress {
+                Some(name) => resolver.interfaces.get(name),
+                None => resolver
+                    .interfaces
+                    .values()
+                    .find(|it| is_on_link(it, mapping.remote)),
+            };
+            all.push(StaticMapping {
+                inner: inner.giid,
+                outer: outer.map(|it| it.giid),
+                local: mapping.local,
+                remote: mapping.remote,
+            });
+        }
+    }
+    all
+}
+
+/// Fills in [`InterfacePlan::nat_addresses`].
+pub(super) fn add_announced(interfaces: &mut [InterfacePlan], rules: &NatRules) {
+    for interface in interfaces {
+        let proxied = rules
+            .interface(interface.giid)
+            .into_iter()
+            .flat_map(|it| &it.proxied);
+        let is_extra = |ip: &IpAddr| interface.addresses.iter().all(|it| it.ip != *ip);
+        interface.nat_addresses = proxied
+            .copied()
+            .flat_map(addresses_of)
+            .filter(is_extra)
+            .take(MAX_ANNOUNCED)
+            .collect();
+    }
+}
+
+/// The pool addresses that need port blocks.
+pub(crate) fn dynamic_addresses(router: &Router) -> impl Iterator<Item = IpAddr> {
+    let entries = router.nat_pools.iter().flat_map(|it| &it.entries);
+    entries
+        .filter(|it| it.kind == PoolType::Dynamic)
+        .flat_map(|it| addresses_of(it.prefix))
+}

@@ -1,0 +1,163 @@
+//! Resolves services and their routes for one node.
+//!
+//! Addresses are read from the interfaces here, because a DHCP lease changes them without a commit.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use config::valid::{
+    Authority, Delivery, NetworkInterface, NextHop, Node, PoolType, Router, Service, ServiceRoute,
+};
+use ipnet::IpNet;
+use session::policy as to;
+use types::Name;
+
+/// The priority of a vector that the service-policy does not list: after every other.
+const UNLISTED: u32 = 1_000_000;
+
+/// Indexes of the configuration, for one node.
+pub(crate) struct Resolver<'a> {
+    authority: &'a Authority,
+    pub(super) interfaces: BTreeMap<&'a Name, &'a NetworkInterface>,
+    pub(super) pools: BTreeMap<&'a Name, Arc<to::NatPool>>,
+    node: &'a Name,
+    routes: BTreeMap<&'a Name, Vec<&'a ServiceRoute>>,
+}
+
+impl<'a> Resolver<'a> {
+    pub(crate) fn new(authority: &'a Authority, router: &'a Router, node: &'a Node) -> Self {
+        let mut by_service = BTreeMap::<_, Vec<_>>::new();
+        for route in &router.service_routes {
+            by_service.entry(&route.service).or_default().push(route);
+        }
+        let interfaces = node
+            .device_interfaces
+            .iter()
+            .flat_map(|it| &it.network_interfaces);
+        let pools = router.nat_pools.iter().map(|pool| {
+            let entries = pool.entries.iter().map(|it| to::PoolEntry {
+                prefix: it.prefix,
+                is_dynamic: it.kind == PoolType::Dynamic,
+                tenants: it.tenants.clone(),
+            });
+            (&pool.name, Arc::new(to::NatPool(entries.collect())))
+        });
+        Self {
+            authority,
+            interfaces: interfaces.map(|it| (&it.name, it)).collect(),
+            pools: pools.collect(),
+            node: &node.name,
+            routes: by_service,
+        }
+    }
+
+    /// The configured routes of `service`.
+    pub(crate) fn routes_of(&self, service: &Service) -> &[&'a ServiceRoute] {
+        self.routes.get(&service.name).map_or(&[], Vec::as_slice)
+    }
+
+    /// The destinations of `service`, with those interface addresses for whose family it has a NAT target.
+    pub(crate) fn prefixes(&self, service: &Service) -> Vec<IpNet> {
+        let targets = || {
+            self.routes_of(service)
+                .iter()
+                .filter_map(|it| it.options.nat_target)
+        };
+        let named = service
+            .interfaces
+            .iter()
+            .filter_map(|name| self.interfaces.get(name));
+        let own = named
+            .flat_map(|it| &it.addresses)
+            .map(|it| it.interface.ip)
+            .filter(|ip| targets().any(|it| it.is_ipv4() == ip.is_ipv4()));
+        service
+            .addresses
+            .iter()
+            .copied()
+            .chain(own.map(IpNet::from))
+            .collect()
+    }
+
+    /// How this node delivers `service`.
+    pub(crate) fn route(&self, service: &Service) -> to::Route {
+        let routes = self.routes_of(service);
+        match routes
+            .first()
+            .map(|it| (&it.delivery, it.options.nat_target))
+        {
+            Some((Delivery::LearnedRoutes, None)) => to::Route::Learned,
+            Some((Delivery::Peers(peers), _)) => {
+                to::Route::Peers(super::peers::preference(self.authority, service, peers))
+            }
+            Some(_) | None => to::Route::Hops(to::RouteSet {
+                routes: routes
+                    .iter()
+                    .filter_map(|it| self.service_route(service, it))
+                    .collect(),
+                source_affinity: service.source_affinity,
+            }),
+        }
+    }
+
+    /// `None` if the service-policy forbids the route's vector.
+    fn service_route(&self, service: &Service, route: &ServiceRoute) -> Option<to::ServiceRoute> {
+        let options = &route.options;
+        let priority = options
+            .vector
+            .as_ref()
+            .map_or(Some(options.priority), |vector| {
+                let vectors = super::peers::preference(self.authority, service, &[]).vectors;
+                vectors
+                    .iter()
+                    .find(|(name, _)| name == vector)
+                    .map_or(Some(UNLISTED), |(_, cost)| *cost)
+            })?;
+        Some(to::ServiceRoute {
+            name: route.name.clone(),
+            priority,
+            weight: options.weight,
+            tenants: options.tenants.clone(),
+            target: options.nat_target,
+            target_port: options.port_target,
+            next_hops: match &route.delivery {
+                Delivery::NextHops(hops) => Some(
+                    hops.iter()
+                        .filter_map(|it| self.next_hop(it, options.nat_target))
+                        .collect(),
+                ),
+                Delivery::LearnedRoutes | Delivery::Peers(_) => None,
+            },
+        })
+    }
+
+    /// `None` for a next hop of the other node.
+    fn next_hop(&self, hop: &NextHop, target: Option<IpAddr>) -> Option<to::NextHop> {
+        let interface = self
+            .interfaces
+            .get(&hop.via.interface)
+            .filter(|_| hop.via.node == *self.node)?;
+
+        let needs_gateway = target.is_none_or(|it| !is_on_link(interface, it.into()));
+        Some(to::NextHop {
+            interface: hop.via.giid,
+            gateway_v4: hop.gateway_v4.filter(|_| needs_gateway),
+            gateway_v6: hop.gateway_v6.filter(|_| needs_gateway),
+            pool: hop
+                .pool
+                .as_ref()
+                .and_then(|name| self.pools.get(name))
+                .cloned(),
+        })
+    }
+}
+
+/// Whether a subnet of `interface` holds `prefix`.
+pub(super) fn is_on_link(interface: &NetworkInterface, prefix: IpNet) -> bool {
+    interface
+        .addresses
+        .iter()
+        .filter_map(|it| it.interface.subnet())
+        .any(|it| it.contains(&prefix))
+}

@@ -1,0 +1,127 @@
+//! `show service-path`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::valid::Delivery;
+use proto::ops::{PathProbe, ServicePath, ServicePathsReply};
+use types::{Giid, Name};
+
+use super::NodeView;
+use crate::routing::service_paths::PathStatus;
+
+pub(crate) fn answer_service_paths(ctx: &NodeView) -> ServicePathsReply {
+    let statuses = Arc::clone(&ctx.routing.borrow().service_paths);
+    let names = interface_names(ctx);
+    let mut paths: Vec<_> = statuses.iter().map(|it| describe(&names, it)).collect();
+    let valid = ctx.valid();
+    for route in valid
+        .router(&ctx.site.router)
+        .iter()
+        .flat_map(|it| &it.service_routes)
+    {
+        let delivery = match route.delivery {
+            Delivery::LearnedRoutes if route.options.nat_target.is_none() => "learned-routes",
+            Delivery::Peers(_) => "peer",
+            Delivery::LearnedRoutes | Delivery::NextHops(_) => continue,
+        };
+        paths.push(ServicePath {
+            service: route.service.to_string(),
+            service_route: route.name.to_string(),
+            delivery: delivery.to_owned(),
+            state: "unmonitored".to_owned(),
+            selected: true,
+            ..ServicePath::default()
+        });
+    }
+    ServicePathsReply {
+        paths,
+        ..ServicePathsReply::default()
+    }
+}
+
+/// The subject and message of an alarm for each failed path.
+pub(crate) fn failed_paths(ctx: &NodeView) -> Vec<(String, String)> {
+    let statuses = Arc::clone(&ctx.routing.borrow().service_paths);
+    let names = interface_names(ctx);
+    let alarm = |status: &PathStatus| {
+        let fault = status.fault?;
+        let interface = names.get(&status.hop?.interface)?;
+        let subject = format!(
+            "{} by {interface} ({})",
+            status.path.route.name,
+            family(status)
+        );
+        let message = format!(
+            "path {subject} of service {} has failed: {}",
+            status.path.service,
+            fault.as_str()
+        );
+        Some((subject, message))
+    };
+    // One link may carry a thousand port forwards.
+    let monitored = statuses
+        .iter()
+        .filter(|it| it.path.route.target.is_none() || !it.probes.is_empty());
+    monitored.filter_map(alarm).collect()
+}
+
+fn interface_names(ctx: &NodeView) -> BTreeMap<Giid, Name> {
+    let valid = ctx.valid();
+    let nodes = valid
+        .router(&ctx.site.router)
+        .into_iter()
+        .flat_map(|it| &it.nodes);
+    nodes
+        .flat_map(|it| &it.device_interfaces)
+        .flat_map(|it| &it.network_interfaces)
+        .map(|it| (it.giid, it.name.clone()))
+        .collect()
+}
+
+fn family(status: &PathStatus) -> &'static str {
+    if status.path.family.is_ipv4() {
+        "ipv4"
+    } else {
+        "ipv6"
+    }
+}
+
+fn describe(names: &BTreeMap<Giid, Name>, status: &PathStatus) -> ServicePath {
+    let route = &status.path.route;
+    let probes = status.probes.iter().map(|(address, result)| PathProbe {
+        address: address.to_string(),
+        misses: result.map(|it| it.misses.into()),
+        round_trip_us: result
+            .filter(|it| it.misses == 0)
+            .and_then(|it| it.round_trip?.as_micros().try_into().ok()),
+    });
+    ServicePath {
+        service: status.path.service.to_string(),
+        service_route: route.name.to_string(),
+        delivery: route.target.map_or("next-hop", |_| "nat-target").to_owned(),
+        family: Some(family(status).to_owned()),
+        interface: status
+            .hop
+            .and_then(|it| names.get(&it.interface))
+            .map(Name::to_string),
+        gateway: status
+            .hop
+            .filter(|it| !it.is_closed())
+            .map(|it| it.neighbor.to_string()),
+        nat_target: route.target.map(|ip| {
+            route.target_port.map_or_else(
+                || ip.to_string(),
+                |port| SocketAddr::new(ip, port).to_string(),
+            )
+        }),
+        tenants: route.tenants.iter().map(ToString::to_string).collect(),
+        priority: Some(route.priority),
+        weight: Some(route.weight.into()),
+        state: if status.is_up { "up" } else { "down" }.to_owned(),
+        reason: status.fault.map(|it| it.as_str().to_owned()),
+        selected: status.is_selected,
+        probes: probes.collect(),
+    }
+}
