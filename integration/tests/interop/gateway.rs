@@ -5,6 +5,8 @@ pub(crate) mod differential;
 pub(crate) mod fast_path;
 pub(crate) mod link_layer;
 pub(crate) mod local_services;
+pub(crate) mod multi_wan;
+pub(crate) mod nat;
 pub(crate) mod trunks;
 pub(crate) mod uplinks;
 

@@ -49,6 +49,8 @@ const SUITES: &[Suite] = &[
     ("differential", gateway::differential::CASES),
     ("fast_path", gateway::fast_path::CASES),
     ("capacity", gateway::capacity::CASES),
+    ("multi_wan", gateway::multi_wan::CASES),
+    ("nat", gateway::nat::CASES),
     ("uplinks", gateway::uplinks::CASES),
     ("trunks", gateway::trunks::CASES),
     ("link_layer", gateway::link_layer::CASES),

@@ -27,7 +27,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// Both providers lead to this address.
-const FAR: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 1);
+pub(super) const FAR: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 1);
 
 const NEXT_HOPS: &str = "\
 service far address 198.19.0.0/24
@@ -48,7 +48,7 @@ const TRACK_BEHIND: &str =
     "router pair redundancy-group pair track 198.19.0.9 gateway-ip 203.0.113.10\n";
 
 /// A pair with a second uplink and these `settings`, its active node, and the second provider.
-fn site(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Host)> {
+pub(super) fn site(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Host)> {
     let mut more = String::new();
     for line in settings.lines() {
         writeln!(more, "config authority {line}")?;
@@ -110,7 +110,11 @@ fn site(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Host)> {
 }
 
 /// After `fail`, a UDP flow continues through the second provider and an idle TCP connection is reset.
-fn flows_move(pair: &Pair, second: &Host, fail: impl FnOnce() -> Result<()>) -> Result<()> {
+pub(super) fn flows_move(
+    pair: &Pair,
+    second: &Host,
+    fail: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let (client, server) = (
         udp(&pair.network.client, CLIENT.into())?,
         udp(&pair.network.server, FAR.into())?,

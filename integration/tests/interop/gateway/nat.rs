@@ -1,0 +1,158 @@
+//! Port forwards, 1:1 NAT and pools between Linux hosts, across a node failure.
+
+use std::fmt::Write as _;
+use std::net::{TcpListener, TcpStream};
+
+use anyhow::{Context, Result, ensure};
+use integration::sockets::{bulk, connect};
+use integration::{Files, Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::host::Host;
+use lab::sandbox::Sandbox;
+
+use super::{run, with_fast_path};
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(translated_connections_survive_on_the_fast_path),
+    case!(translated_connections_survive_in_user_space),
+];
+
+/// `NODE` stands for each of the two nodes.
+const RULES: &str = "\
+service web interface-address wan
+service web address 2001:db8:2::80
+service web scope public
+service web transport tcp port-range 80
+router pair service-route web service-name web
+router pair service-route web nat-target 192.0.2.100
+router pair service-route web port-target 8080
+router pair service-route web6 service-name web
+router pair service-route web6 nat-target 2001:db8:1::100
+router pair service-route web6 port-target 8080
+service mail address 192.0.2.25
+service mail scope public
+router pair service-route mail service-name mail
+router pair service-route mail use-learned-routes true
+router pair node NODE device-interface lan network-interface lan bidirectional-nat 192.0.2.25 remote-ip 203.0.113.25
+service pooled address 203.0.113.11
+service pooled access-policy lan
+router pair nat-pool office address-pool 203.0.113.32/28 pool-type dynamic
+router pair service-route pooled service-name pooled
+router pair service-route pooled next-hop a wan source-nat-pool office
+router pair node NODE session-processor-mode manual
+router pair node NODE session-processor-count 2
+";
+
+fn translated_connections_survive_on_the_fast_path(sandbox: &Sandbox) -> Result<()> {
+    survive(sandbox, "auto")
+}
+
+fn translated_connections_survive_in_user_space(sandbox: &Sandbox) -> Result<()> {
+    survive(sandbox, "off")
+}
+
+/// Connects to `dialled`, and checks that the connection arrives at `bound` from `source`.
+fn open(
+    from: &Host,
+    to: &Host,
+    [dialled, bound, source]: [&str; 3],
+) -> Result<(TcpStream, TcpStream)> {
+    let listener = to.run(|| TcpListener::bind(bound))??;
+    let mut client =
+        connect(from, dialled.parse()?).with_context(|| format!("connecting to {dialled}"))?;
+    let (mut server, seen) = listener.accept()?;
+    ensure!(seen.ip().to_string() == source, "{bound} sees {seen}");
+    server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+    server.set_write_timeout(Some(wait::WAIT_TIMEOUT))?;
+    bulk(&mut client, &mut server).with_context(|| format!("{source} to {dialled}"))?;
+    Ok((client, server))
+}
+
+/// One connection for each kind of translation.
+fn open_all(pair: &Pair) -> Result<Vec<(TcpStream, TcpStream)>> {
+    let (lan, wan) = (&pair.network.client, &pair.network.server);
+    Ok(vec![
+        open(
+            wan,
+            lan,
+            ["203.0.113.1:80", "192.0.2.100:8080", "203.0.113.10"],
+        )?,
+        open(
+            lan,
+            lan,
+            ["203.0.113.1:80", "192.0.2.100:8080", "203.0.113.1"],
+        )?,
+        open(
+            wan,
+            lan,
+            [
+                "[2001:db8:2::80]:80",
+                "[2001:db8:1::100]:8080",
+                "2001:db8:2::10",
+            ],
+        )?,
+        open(
+            wan,
+            lan,
+            ["203.0.113.25:2525", "192.0.2.25:2525", "203.0.113.10"],
+        )?,
+        open(
+            lan,
+            wan,
+            ["203.0.113.12:2525", "203.0.113.12:2525", "203.0.113.25"],
+        )?,
+        open(
+            lan,
+            wan,
+            ["203.0.113.11:8443", "203.0.113.11:8443", "203.0.113.36"],
+        )?,
+    ])
+}
+
+fn survive(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
+    let edit = |name: &str, text: &str| with_fast_path(fast_path, name, text);
+    let (mut pair, active) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    let (lan, wan) = (&pair.network.client, &pair.network.server);
+    run(lan, "ip address add 192.0.2.25/32 dev lo")?;
+    run(
+        lan,
+        "ip route add 203.0.113.12 via 192.0.2.1 src 192.0.2.25",
+    )?;
+    run(wan, "ip address add 203.0.113.11/32 dev lo")?;
+    run(wan, "ip address add 203.0.113.12/32 dev lo")?;
+    let earlier = open(
+        lan,
+        wan,
+        ["203.0.113.11:8443", "203.0.113.11:8443", "203.0.113.1"],
+    )?;
+
+    let mut text = std::fs::read_to_string(pair.home(Member::Node(active)).join("site.conf"))?;
+    for line in ["a", "b"]
+        .map(|node| RULES.replace("NODE", node))
+        .concat()
+        .lines()
+    {
+        writeln!(text, "config authority {line}")?;
+    }
+    pair.commit(active, &text)?.is(0, &[])?;
+    pair.ready()?;
+    let mut connections = open_all(&pair)?;
+    connections.push(earlier);
+    pair.copied(7)?;
+    pair.fail(active)?;
+    pair.active(active.other())?;
+    for (client, server) in &mut connections {
+        bulk(client, server).with_context(|| format!("{client:?} after the takeover"))?;
+    }
+    run(&pair.network.server, "ip neighbour flush all")?;
+    open_all(&pair).map(drop)
+}
