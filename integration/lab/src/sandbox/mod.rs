@@ -160,12 +160,13 @@ fn arrive() -> Result<Sandbox, EnterError> {
 
 fn run_outer() -> Result<ExitCode, EnterError> {
     let scratch = Scratch::create().map_err(EnterError::Directory)?;
+    // In a chroot, /proc/self/exe gives a usable path only before the mount namespace changes.
+    let mut init = stage("init", scratch.path())?;
     raise_limits();
     let users = match unshare()? {
         Users::Own => "own",
         Users::Shared => "shared",
     };
-    let mut init = stage("init", scratch.path())?;
     init.env(USERS, users);
     init.env(OUTER, std::process::id().to_string());
     sys::die_with_parent(&mut init);
