@@ -55,15 +55,19 @@ impl Conntrackd {
             let mut command = Command::new(program("conntrackd")?);
             command.arg("-C").arg(file(number));
             pin(core)?;
-            daemons.push(Process::start(
-                host,
-                "conntrackd",
-                command,
-                &home.join("log"),
-            )?);
+            let daemon = Process::start(host, "conntrackd", command, &home.join("log"))?;
+
+            // At its default real-time priority, conntrackd would starve the thread that stops the generator,
+            // and would be charged for the packets that keep circulating.
             measurement.until("conntrackd to start", || {
-                Ok(home.join("conntrackd.ctl").exists())
+                Ok(daemon.last_words(5).contains("starting in console mode"))
             })?;
+            output(
+                host,
+                "chrt",
+                &["--other", "--pid", "0", &daemon.id().to_string()],
+            )?;
+            daemons.push(daemon);
         }
         std::thread::sleep(SETTLE);
         Ok(Self {
