@@ -7,6 +7,7 @@ pub(crate) mod link_layer;
 pub(crate) mod local_services;
 pub(crate) mod multi_wan;
 pub(crate) mod nat;
+pub(crate) mod office;
 pub(crate) mod trunks;
 pub(crate) mod uplinks;
 

@@ -43,6 +43,7 @@ const PROGRAMS: &[(&str, &str)] = &[
 const SUITES: &[Suite] = &[
     ("onlookers", onlookers::CASES),
     ("protocols", protocols::CASES),
+    ("office", gateway::office::CASES),
     ("dhcp", dhcp::CASES),
     ("svr_peers", svr_peers::CASES),
     ("peers", peers::CASES),

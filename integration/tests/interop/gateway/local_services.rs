@@ -1,7 +1,7 @@
 //! Router advertisements, host services, host interfaces and hooks, with Linux and its usual programs as clients.
 
 mod hooks;
-mod host_service;
+pub(super) mod host_service;
 mod slaac;
 mod wireguard;
 
@@ -69,7 +69,7 @@ fn configure(pair: &Pair, side: Side, interface: &str, settings: &[&str]) -> Res
 }
 
 /// Waits until a command prints `expected`, and returns its output.
-fn prints(host: &Host, command: &str, expected: &str) -> Result<String> {
+pub(super) fn prints(host: &Host, command: &str, expected: &str) -> Result<String> {
     wait::until(&format!("'{expected}' from '{command}'"), || {
         let output = run(host, command)?;
         ensure!(output.contains(expected), "{output}");

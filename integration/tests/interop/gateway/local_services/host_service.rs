@@ -22,6 +22,10 @@ const FAMILIES: [(IpAddr, IpAddr); 2] = [
     (IpAddr::V6(LAN_GATEWAY_V6), IpAddr::V6(CLIENT_V6)),
 ];
 
+/// Logs in to a server of [`start_sshds`].
+pub(crate) const SSH: &str = "ssh -qnT -F none -i /run/key -o IdentityAgent=none -o BatchMode=yes -o ConnectTimeout=5 \
+    -o StrictHostKeyChecking=no -o UserKnownHostsFile=/run/known_hosts";
+
 /// Starts an sshd that prints the node's name and the client's address.
 fn sshd(pair: &Pair, side: Side) -> Result<Process> {
     let (home, name) = (pair.home(Member::Node(side)), side.name());
@@ -42,10 +46,7 @@ fn sshd(pair: &Pair, side: Side) -> Result<Process> {
 }
 
 fn serves(pair: &Pair, side: Side, (gateway, client): (IpAddr, IpAddr)) -> Result<()> {
-    let ssh = format!(
-        "ssh -qnT -F none -i /run/key -o IdentityAgent=none -o BatchMode=yes -o ConnectTimeout=5 \
-         -o StrictHostKeyChecking=no -o UserKnownHostsFile=/run/known_hosts {gateway}"
-    );
+    let ssh = format!("{SSH} {gateway}");
     prints(
         &pair.network.client,
         &ssh,
@@ -58,7 +59,7 @@ fn serves(pair: &Pair, side: Side, (gateway, client): (IpAddr, IpAddr)) -> Resul
     prints(&pair.network.client, &curl, "<title>").map(drop)
 }
 
-pub(super) fn ssh_and_the_web_page_follow_the_role(sandbox: &Sandbox) -> Result<()> {
+pub(crate) fn start_sshds(pair: &Pair) -> Result<[Process; 2]> {
     private_run_directory()?;
     std::fs::create_dir("/run/sshd")?;
     ensure!(
@@ -67,8 +68,12 @@ pub(super) fn ssh_and_the_web_page_follow_the_role(sandbox: &Sandbox) -> Result<
             .status()?
             .success()
     );
+    Ok([sshd(pair, Side::A)?, sshd(pair, Side::B)?])
+}
+
+pub(super) fn ssh_and_the_web_page_follow_the_role(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start(sandbox, "", "")?;
-    let _daemons = [sshd(&pair, Side::A)?, sshd(&pair, Side::B)?];
+    let _daemons = start_sshds(&pair)?;
     pair.configure(
         active,
         &[
