@@ -8,12 +8,12 @@ use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{bulk, connect, listener, stays_silent, udp, udp_to};
 use integration::{Files, Pair, wait};
 use lab::Trunk;
+use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::link::{Plug, Wire};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::files::Member;
 use lab::topology::pair_witness::{SERVER_V6, WAN_ADDRESS};
 
 use super::local_services::host_service::{SSH, start_sshds};
