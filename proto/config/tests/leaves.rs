@@ -33,6 +33,14 @@ fn is_comment(leaf: &Leaf) -> bool {
 }
 
 #[test]
+fn every_list_entry_takes_a_description() {
+    let lacking: Vec<_> = walk()
+        .filter(|it| matches!(it.item, Item::Branch(list) if !list.keys.is_empty() && list.item("description").is_none()))
+        .map(|it| it.path).collect();
+    assert!(lacking.is_empty(), "{lacking:#?}");
+}
+
+#[test]
 fn every_leaf_changes_what_the_actors_get() {
     let more = additions();
     let examples = EXAMPLES.map(str::to_owned).into_iter();

@@ -26,7 +26,7 @@ pub static RESOURCE_ID: Leaf = Leaf::new(
 pub static RESOURCE: Branch = Branch {
     name: "resource",
     keys: &[&RESOURCE_ID],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "A part of the configuration that config-write is confined to; without any, it holds for the whole.",
 };
@@ -35,7 +35,11 @@ pub static RESOURCE: Branch = Branch {
 pub static ROLE: Branch = Branch {
     name: "role",
     keys: &[&NAME],
-    items: &[Item::Leaf(&CAPABILITY), Item::Branch(&RESOURCE)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&CAPABILITY),
+        Item::Branch(&RESOURCE),
+    ],
     since: ClusterVersion::V13,
     help: "A named set of permissions.",
 };
@@ -48,7 +52,7 @@ pub static USER_ROLE_NAME: Leaf =
 pub static USER_ROLE: Branch = Branch {
     name: "role",
     keys: &[&USER_ROLE_NAME],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "A role that the user has; without any, the user may only read state.",
 };
@@ -72,6 +76,7 @@ pub static USER: Branch = Branch {
     name: "user",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&UID),
         Item::Leaf(&PASSWORD_HASH),
         Item::Branch(&USER_ROLE),
@@ -109,6 +114,7 @@ pub static API_KEY: Branch = Branch {
     name: "api-key",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&KEY_USER),
         Item::Leaf(&SCOPE),
         Item::Leaf(&KEY_HASH),

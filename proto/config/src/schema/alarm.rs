@@ -123,6 +123,7 @@ pub static SHELF: Branch = Branch {
     name: "shelf",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&CATEGORY),
         Item::Leaf(&SEVERITY),
         Item::Leaf(&NODE_NAME),

@@ -154,7 +154,7 @@ pub static PREFIX: Leaf = Leaf::new("prefix", Kind::Prefix, "The clients' addres
 pub static TRUSTED_PREFIX: Branch = Branch {
     name: "trusted-prefix",
     keys: &[&PREFIX],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "Addresses that many clients share, such as a NOC's: per-address limits do not apply.",
 };
@@ -170,7 +170,7 @@ pub static ORIGIN: Leaf = Leaf::new(
 pub static ALLOWED_ORIGIN: Branch = Branch {
     name: "allowed-origin",
     keys: &[&ORIGIN],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "A web origin that may call the API, in addition to the nodes' own addresses.",
 };
@@ -274,6 +274,7 @@ pub static GRAPH: Branch = Branch {
     name: "graph",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&GRAPH_METRIC),
         Item::Leaf(&GRAPH_NODE),
         Item::Leaf(&GRAPH_SERIES),
@@ -286,7 +287,7 @@ pub static GRAPH: Branch = Branch {
 pub static REPORT: Branch = Branch {
     name: "report",
     keys: &[&NAME],
-    items: &[Item::Branch(&GRAPH)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&GRAPH)],
     since: ClusterVersion::V13,
     help: "Graphs that the web page shows together.",
 };

@@ -36,7 +36,7 @@ pub static MEMBER_ADDRESS: Leaf = Leaf::new(
 pub static TENANT_MEMBER: Branch = Branch {
     name: "member",
     keys: &[&MEMBER_NEIGHBORHOOD],
-    items: &[Item::Leaf(&MEMBER_ADDRESS)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&MEMBER_ADDRESS)],
     since: ClusterVersion::V13,
     help: "Senders that belong to the tenant where the network-interface itself names no tenant.",
 };
@@ -88,7 +88,7 @@ pub static END_PORT: Leaf = Leaf::new(
 pub static PORT_RANGE: Branch = Branch {
     name: "port-range",
     keys: &[&START_PORT],
-    items: &[Item::Leaf(&END_PORT)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&END_PORT)],
     since: ClusterVersion::V13,
     help: "Destination ports; without any, all ports. ICMP has none.",
 };
@@ -97,7 +97,7 @@ pub static PORT_RANGE: Branch = Branch {
 pub static TRANSPORT: Branch = Branch {
     name: "transport",
     keys: &[&PROTOCOL],
-    items: &[Item::Branch(&PORT_RANGE)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&PORT_RANGE)],
     since: ClusterVersion::V13,
     help: "A protocol with its ports; a service with no transport and no ip-protocol takes all traffic to its addresses.",
 };
@@ -115,7 +115,7 @@ pub static PROTOCOL_NUMBER: Leaf = Leaf::new(
 pub static IP_PROTOCOL: Branch = Branch {
     name: "ip-protocol",
     keys: &[&PROTOCOL_NUMBER],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V15,
     help: "An IP protocol other than TCP, UDP and ICMP.",
 };
@@ -199,7 +199,7 @@ pub static PERMISSION: Leaf = Leaf::new(
 pub static ACCESS_POLICY: Branch = Branch {
     name: "access-policy",
     keys: &[&SOURCE],
-    items: &[Item::Leaf(&PERMISSION)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&PERMISSION)],
     since: ClusterVersion::V13,
     help: "Who may use the service; the entry with the most specific source decides.",
 };

@@ -100,7 +100,7 @@ pub static GRACEFUL_RESTART: Branch = Branch {
 pub static NETWORK: Branch = Branch {
     name: "network",
     keys: &[&PREFIX],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "Announce this prefix, whether a route leads there or not.",
 };
@@ -220,6 +220,7 @@ pub static BGP: Branch = Branch {
     name: "routing-protocol",
     keys: &[&PROTOCOL],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&LOCAL_AS),
         Item::Leaf(&MAXIMUM_PATHS),
         Item::Branch(&TIMERS),

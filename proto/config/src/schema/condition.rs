@@ -53,7 +53,7 @@ pub static TRACKED_DEVICE: Leaf = Leaf::new(
 pub static TRACK_INTERFACE: Branch = Branch {
     name: "track-interface",
     keys: &[&TRACKED_NODE, &TRACKED_DEVICE],
-    items: &[Item::Leaf(&WEIGHT)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&WEIGHT)],
     since: ClusterVersion::V13,
     help: "An unshared interface, such as an uplink; the node's priority is reduced while its link is down.",
 };
@@ -70,7 +70,7 @@ pub static PROCESS_NAME: Leaf = Leaf::new(
 pub static TRACK_PROCESS: Branch = Branch {
     name: "track-process",
     keys: &[&PROCESS_NAME],
-    items: &[Item::Leaf(&WEIGHT)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&WEIGHT)],
     since: ClusterVersion::V13,
     help: "A process required on the active node; a node's priority is reduced while it is absent or stopped.",
 };

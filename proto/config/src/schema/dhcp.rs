@@ -145,7 +145,7 @@ pub static ROUTE_GATEWAY: Leaf =
 pub static CLIENT_ROUTE: Branch = Branch {
     name: "static-route",
     keys: &[&ROUTE_DESTINATION],
-    items: &[Item::Leaf(&ROUTE_GATEWAY)],
+    items: &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ROUTE_GATEWAY)],
     since: ClusterVersion::V16,
     help: "A classless static route (RFC 3442) for DHCP clients.",
 };
@@ -180,7 +180,11 @@ pub static ENCODED_TYPE: Leaf = leaf(
 pub static CUSTOM: Branch = Branch {
     name: "custom",
     keys: &[&CODE],
-    items: &[Item::Leaf(&VALUE), Item::Leaf(&ENCODED_TYPE)],
+    items: &[
+        Item::Leaf(&DESCRIPTION),
+        Item::Leaf(&VALUE),
+        Item::Leaf(&ENCODED_TYPE),
+    ],
     since: ClusterVersion::V16,
     help: "Another DHCP option, sent whether or not the client requests it.",
 };

@@ -165,7 +165,7 @@ pub static PEER_ADDRESS: Leaf = Leaf::new(
 pub static UNICAST_PEER: Branch = Branch {
     name: "unicast-peer",
     keys: &[&PEER_ADDRESS],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "A router to which advertisements are sent directly, where the network carries no multicast. With one or more of an \
            address family, none of that family goes to the multicast group.",
@@ -231,6 +231,7 @@ pub static ADDRESS: Branch = Branch {
     name: "address",
     keys: &[&IP_ADDRESS],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&PREFIX_LENGTH),
         Item::Leaf(&GATEWAY),
         Item::Leaf(&UTILITY_IP_ADDRESS),
@@ -305,6 +306,7 @@ pub static NEIGHBORHOOD: Branch = Branch {
     name: "neighborhood",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&TOPOLOGY),
         Item::Leaf(&EXTERNAL_NAT_ADDRESS),
         Item::Leaf(&VECTOR),

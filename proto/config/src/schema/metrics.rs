@@ -50,7 +50,7 @@ pub static FILTER_VALUE: Leaf = Leaf::new(
 pub static FILTER: Branch = Branch {
     name: "filter",
     keys: &[&PARAMETER],
-    items: &[Item::Leaf(&FILTER_VALUE)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&FILTER_VALUE)],
     since: ClusterVersion::V13,
     help: "Only series with one of these values; without any filter, all series.",
 };
@@ -59,7 +59,11 @@ pub static FILTER: Branch = Branch {
 pub static METRICS_PROFILE: Branch = Branch {
     name: "metrics-profile",
     keys: &[&NAME],
-    items: &[Item::Branch(&METRIC), Item::Branch(&FILTER)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Branch(&METRIC),
+        Item::Branch(&FILTER),
+    ],
     since: ClusterVersion::V13,
     help: "Metrics that routers may keep for longer than the others.",
 };
@@ -78,7 +82,10 @@ pub static PROFILE_RETENTION: Leaf = Leaf::new("retention", Kind::Choice(words::
 pub static PROFILE: Branch = Branch {
     name: "profile",
     keys: &[&PROFILE_NAME],
-    items: &[Item::Leaf(&PROFILE_RETENTION)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&PROFILE_RETENTION),
+    ],
     since: ClusterVersion::V13,
     help: "A metrics-profile that this router keeps.",
 };

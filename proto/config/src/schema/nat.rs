@@ -49,7 +49,11 @@ pub static POOL_TENANT: Leaf = Leaf::new(
 pub static ADDRESS_POOL: Branch = Branch {
     name: "address-pool",
     keys: &[&POOL_PREFIX],
-    items: &[Item::Leaf(&POOL_TYPE), Item::Leaf(&POOL_TENANT)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&POOL_TYPE),
+        Item::Leaf(&POOL_TENANT),
+    ],
     since: ClusterVersion::V16,
     help: "A prefix of the pool. A host always gets the same address from it.",
 };
@@ -58,7 +62,7 @@ pub static ADDRESS_POOL: Branch = Branch {
 pub static NAT_POOL: Branch = Branch {
     name: "nat-pool",
     keys: &[&NAME],
-    items: &[Item::Branch(&ADDRESS_POOL)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&ADDRESS_POOL)],
     since: ClusterVersion::V16,
     help: "Source NAT addresses for a network-interface or a next-hop.",
 };
@@ -103,7 +107,11 @@ pub static MAPPING_EGRESS: Leaf = Leaf::new("egress-interface", Kind::Reference(
 pub static BIDIRECTIONAL_NAT: Branch = Branch {
     name: "bidirectional-nat",
     keys: &[&LOCAL_IP],
-    items: &[Item::Leaf(&REMOTE_IP), Item::Leaf(&MAPPING_EGRESS)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&REMOTE_IP),
+        Item::Leaf(&MAPPING_EGRESS),
+    ],
     since: ClusterVersion::V16,
     help: "1:1 NAT for hosts behind this interface. Inbound sessions need a service for the local address.",
 };

@@ -94,6 +94,7 @@ pub static INTERFACE: Branch = Branch {
     name: "interface",
     keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&COST),
         Item::Leaf(&HELLO_INTERVAL),
         Item::Leaf(&DEAD_INTERVAL),
@@ -109,7 +110,7 @@ pub static INTERFACE: Branch = Branch {
 pub static AREA: Branch = Branch {
     name: "area",
     keys: &[&AREA_ID],
-    items: &[Item::Branch(&INTERFACE)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&INTERFACE)],
     since: ClusterVersion::V13,
     help: "An OSPF area.",
 };
@@ -119,6 +120,7 @@ pub static OSPF: Branch = Branch {
     name: "ospf",
     keys: &[&VERSION],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&ADVERTISE_DEFAULT),
         Item::Branch(&REDISTRIBUTE),
         Item::Branch(&AREA),

@@ -51,7 +51,7 @@ pub static SECRET: Leaf = Leaf::new(
 pub static KEY: Branch = Branch {
     name: "key",
     keys: &[&KEY_ID],
-    items: &[Item::Leaf(&SECRET)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&SECRET)],
     since: ClusterVersion::V13,
     help: "A pre-shared key. To rotate it without loss: add the new key everywhere, make it the send-key everywhere, then remove the old one.",
 };
@@ -186,7 +186,11 @@ pub static VECTOR_NEVER: Leaf = Leaf::new(
 pub static VECTOR_COST: Branch = Branch {
     name: "vector",
     keys: &[&VECTOR_NAME],
-    items: &[Item::Leaf(&VECTOR_PRIORITY), Item::Leaf(&VECTOR_NEVER)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&VECTOR_PRIORITY),
+        Item::Leaf(&VECTOR_NEVER),
+    ],
     since: ClusterVersion::V13,
     help: "What peer paths with this vector cost; all others cost more.",
 };
@@ -211,7 +215,7 @@ pub static PEER_NAME: Leaf = Leaf::new(
 pub static ROUTE_PEER: Branch = Branch {
     name: "peer",
     keys: &[&PEER_NAME],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "Deliver by this peer, between waypoints; where vectors cost the same, the one that is typed first is preferred.",
 };
@@ -358,6 +362,7 @@ pub static ADJACENCY: Branch = Branch {
     name: "adjacency",
     keys: &[&ADJACENCY_ADDRESS, &PEER_NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&VECTOR),
         Item::Leaf(&COST),
         Item::Leaf(&MAX_WAYPOINTS),

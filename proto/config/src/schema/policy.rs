@@ -40,7 +40,7 @@ pub static UP_TO: Leaf = Leaf::new(
 pub static MATCH: Branch = Branch {
     name: "match",
     keys: &[&PREFIX],
-    items: &[Item::Leaf(&UP_TO)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&UP_TO)],
     since: ClusterVersion::V13,
     help: "The routes that the statement matches; without any match, all routes.",
 };
@@ -82,6 +82,7 @@ pub static STATEMENT: Branch = Branch {
     name: "statement",
     keys: &[&SEQUENCE],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&ACTION),
         Item::Branch(&MATCH),
         Item::Branch(&SET),
@@ -94,7 +95,7 @@ pub static STATEMENT: Branch = Branch {
 pub static POLICY: Branch = Branch {
     name: "policy",
     keys: &[&NAME],
-    items: &[Item::Branch(&STATEMENT)],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&STATEMENT)],
     since: ClusterVersion::V13,
     help: "Filters routes received from or sent to a BGP neighbor; routes that match no statement are denied.",
 };

@@ -34,7 +34,7 @@ pub static MEMBER_DEVICE: Leaf = Leaf::new(
 pub static MEMBER: Branch = Branch {
     name: "member",
     keys: &[&MEMBER_NODE, &MEMBER_DEVICE],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "A device-interface in the group; its half on the other node must be a member as well.",
 };
@@ -157,6 +157,7 @@ pub static TRACK: Branch = Branch {
     name: "track",
     keys: &[&TRACK_ADDRESS],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&TRACK_WEIGHT),
         Item::Leaf(&TRACK_GATEWAY),
         Item::Leaf(&TRACK_TCP_PORT),
@@ -307,7 +308,11 @@ pub static GATEWAY_IP: Leaf = Leaf::new(
 pub static NEXT_HOP: Branch = Branch {
     name: "next-hop",
     keys: &[&HOP_NODE, &HOP_INTERFACE],
-    items: &[Item::Leaf(&GATEWAY_IP), Item::Leaf(&super::nat::HOP_POOL)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&GATEWAY_IP),
+        Item::Leaf(&super::nat::HOP_POOL),
+    ],
     since: ClusterVersion::V13,
     help: "Deliver through a network-interface; one half of a shared one implies the other. New sessions use the first live next-hop.",
 };

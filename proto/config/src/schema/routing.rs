@@ -64,7 +64,7 @@ pub static HOP_INTERFACE_NODE: Leaf = Leaf::new(
 pub static NEXT_HOP_INTERFACE: Branch = Branch {
     name: "next-hop-interface",
     keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "The destinations are neighbours on this interface's link; one entry for each node.",
 };
@@ -113,7 +113,7 @@ pub static SOURCE: Leaf = Leaf::new(
 pub static REDISTRIBUTE: Branch = Branch {
     name: "redistribute",
     keys: &[&SOURCE],
-    items: &[],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
     since: ClusterVersion::V13,
     help: "Announce the routes of another source.",
 };
@@ -123,6 +123,7 @@ pub static ROUTING: Branch = Branch {
     name: "routing",
     keys: &[&ROUTING_TYPE],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&ROUTER_ID),
         Item::Branch(&STATIC_ROUTE),
         Item::Branch(&POLICY),

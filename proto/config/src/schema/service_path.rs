@@ -99,6 +99,7 @@ pub static PROBE_PROFILE: Branch = Branch {
     name: "icmp-probe-profile",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&PROBE_ADDRESS),
         Item::Leaf(&PROBE_INTERVAL),
         Item::Leaf(&ATTEMPTS),
@@ -128,7 +129,11 @@ pub static PROBING_ENABLED: Leaf = Leaf::new("enabled", Kind::Flag, "Whether pro
 pub static PROBE: Branch = Branch {
     name: "probe",
     keys: &[&NAME],
-    items: &[Item::Leaf(&PROBING_ENABLED), Item::Leaf(&PROFILE_NAME)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&PROBING_ENABLED),
+        Item::Leaf(&PROFILE_NAME),
+    ],
     since: ClusterVersion::V16,
     help: "A probe through each next-hop of the route. One failed probe fails the path.",
 };

@@ -123,10 +123,23 @@ pub(super) fn check_sources(
     somebody
 }
 
+/// Whether `service` exists to block traffic: it is private, and all of its access-policies deny.
+pub(super) fn is_deny_rule(service: &Block) -> bool {
+    service.peek(&SCOPE) == Some(Scope::Private)
+        && service.block(&ACCESS_POLICY).is_some()
+        && service
+            .blocks(&ACCESS_POLICY)
+            .all(|it| it.peek(&PERMISSION) == Some(Permission::Deny))
+}
+
 fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findings) {
     let somebody = check_sources(service, tenants, findings);
     let private = service.peek(&SCOPE) == Some(Scope::Private);
-    if private && !somebody && service.peek(&SERVICE_ENABLED) == Some(true) {
+    if private
+        && !somebody
+        && !is_deny_rule(service)
+        && service.peek(&SERVICE_ENABLED) == Some(true)
+    {
         findings.warning(service.complain(
             "it is private and no access-policy allows any source, so it is unusable",
             "add an access-policy with a tenant, or set scope public",

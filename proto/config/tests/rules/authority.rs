@@ -64,12 +64,15 @@ fn a_private_service_that_admits_nobody_is_doubted() {
     site()
         .with("authority service internet scope public")
         .is_good();
-    Site::good()
-        .instead(
-            "authority service internet access-policy",
-            "authority service internet access-policy lan permission deny",
-        )
-        .warns(&[("authority service internet", nobody)]);
+}
+
+#[test]
+fn a_deny_rule_needs_no_route_and_causes_no_warning() {
+    let valid = Site::good()
+        .with("authority service blocked address 198.51.100.0/24")
+        .with("authority service blocked access-policy lan permission deny")
+        .is_good();
+    assert_eq!(valid.warnings(), []);
 }
 
 #[test]
