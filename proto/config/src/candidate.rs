@@ -13,6 +13,9 @@ use crate::schema::{Branch, CONFIG, Leaf};
 use crate::text::excerpt;
 use entries::Entries;
 
+/// Lists up to this length are searched without an index. Most have one element.
+const UNINDEXED: usize = 8;
+
 /// A configuration as it was typed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Candidate {
@@ -97,7 +100,7 @@ impl Eq for Block {}
 struct Values {
     leaf: &'static Leaf,
     words: Vec<Word>,
-    /// The words again, for a leaf that takes several: a long list must not be searched for each line.
+    /// The words again, or empty while they are few: a long list must not be searched for each line.
     known: HashSet<Word>,
 }
 
@@ -112,7 +115,15 @@ impl Eq for Values {}
 impl Values {
     fn put(&mut self, word: Word) -> Put {
         if self.leaf.is_list() {
-            if self.known.insert(word.clone()) {
+            if self.known.is_empty() && self.words.len() >= UNINDEXED {
+                self.known.extend(self.words.iter().cloned());
+            }
+            let is_new = if self.known.is_empty() {
+                !self.words.contains(&word)
+            } else {
+                self.known.insert(word.clone())
+            };
+            if is_new {
                 self.words.push(word);
             }
             return Put::Done;
@@ -168,9 +179,10 @@ impl Block {
             .partition_point(|values| self.rank(values.leaf.name) <= rank);
         let values = Values {
             leaf,
-            words: Vec::new(),
+            words: Vec::with_capacity(1),
             known: HashSet::new(),
         };
+        self.values.reserve_exact(1);
         self.values.insert_mut(index, values).put(word)
     }
 
@@ -254,14 +266,15 @@ impl Block {
 
     /// The typed values of `leaf`; a key's value too.
     pub(crate) fn words(&self, leaf: &'static Leaf) -> impl Iterator<Item = &Word> {
-        let keys = self.branch.keys.iter().zip(&self.keys);
-        let key = keys.filter(move |(key, _)| core::ptr::eq(**key, leaf));
-        let of_leaf = self
+        let mut keys = self.branch.keys.iter().zip(&self.keys);
+        if let Some((_, key)) = keys.find(|(key, _)| core::ptr::eq(**key, leaf)) {
+            return core::slice::from_ref(key).iter();
+        }
+        let values = self
             .values
             .iter()
             .find(|values| core::ptr::eq(values.leaf, leaf));
-        key.map(|(_, word)| word)
-            .chain(of_leaf.into_iter().flat_map(|values| &values.words))
+        values.map(|it| it.words.iter()).unwrap_or_default()
     }
 
     /// The blocks of `branch` in here.
@@ -308,7 +321,9 @@ impl Block {
 
 /// The path of a block inside another. Keys are cut: each block below repeats them.
 pub(crate) fn path_of(parent: &str, branch: &Branch, keys: &[Word]) -> String {
-    let mut path = parent.to_owned();
+    let key_bytes: usize = keys.iter().map(|key| 1 + key.text.len()).sum();
+    let mut path = String::with_capacity(parent.len() + 1 + branch.name.len() + key_bytes);
+    path.push_str(parent);
     let keys = keys.iter().map(|key| excerpt(&key.text));
     for word in core::iter::once(branch.name.into()).chain(keys) {
         if !path.is_empty() {

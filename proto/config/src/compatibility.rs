@@ -18,6 +18,21 @@ impl Candidate {
     }
 }
 
+/// The text to store in a cluster at `version`. It is `text` itself, unless that is too long or has spellings that
+/// an older member cannot read; then it is rendered again, without its comments.
+pub fn storable(text: String, version: ClusterVersion) -> String {
+    let fits = text.len() <= types::MAX_CONFIGURATION_BYTES;
+    if fits && version >= ClusterVersion::V16 {
+        return text;
+    }
+    let (candidate, findings, is_respelled) = crate::grammar::read_with_spelling(&text);
+    if findings.has_error() || fits && !is_respelled {
+        text
+    } else {
+        crate::render(&candidate)
+    }
+}
+
 fn newer_than(block: &Block, version: ClusterVersion) -> Option<(String, ClusterVersion)> {
     if block.branch.since > version {
         return Some((block.path.clone(), block.branch.since));

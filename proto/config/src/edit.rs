@@ -135,11 +135,14 @@ impl Candidate {
             }
             Edit::Set(path, leaf, value) => {
                 let block = self.make(path.steps());
-                block.unset(leaf, |_| !leaf.is_list());
-                block.put(leaf, value.as_str().into());
+                if !leaf.is_list() {
+                    block.unset(leaf, |_| true);
+                }
+                block.put(leaf, Word::from(&*leaf.standard(value)));
             }
             Edit::Unset(path, leaf, value) => {
                 self.find(path)?;
+                let value = value.as_deref().map(|it| leaf.standard(it));
                 let is_meant = |word: &str| value.as_ref().is_none_or(|value| value == word);
                 if !self.make(path.steps()).unset(leaf, is_meant) {
                     return Err(EditError::Absent(format!(
@@ -217,33 +220,14 @@ impl Candidate {
         names
     }
 
-    /// The same with a mark in the place of each secret.
-    #[must_use]
-    pub fn hidden(&self) -> Self {
-        let mut hidden = Self::default();
-        for Change { edit, .. } in diff(&Self::default(), self) {
-            let edit = match edit {
-                Edit::Set(path, leaf, value) => {
-                    Edit::Set(path, leaf, shown(leaf, &value).to_owned())
-                }
-                other @ (Edit::Create(_) | Edit::Unset(..) | Edit::Delete(_) | Edit::Move(..)) => {
-                    other
-                }
-            };
-            // What only makes things cannot miss any.
-            let _made = hidden.apply(&edit);
-        }
-        hidden
-    }
-
     pub(crate) fn find(&self, path: &Path) -> Result<&Block, EditError> {
-        let down = |block, step: &Step| Block::entry(block, step.branch, &step.key_words());
+        let down = |block, step: &Step| step.find(block);
         let found = path.steps().iter().try_fold(&self.config, down);
         found.ok_or_else(|| EditError::Absent(path.to_string()))
     }
 
     pub(crate) fn make(&mut self, steps: &[Step]) -> &mut Block {
-        let down = |block, step: &Step| Block::enter(block, step.branch, &step.key_words(), None);
+        let down = |block, step: &Step| step.make(block);
         steps.iter().fold(&mut self.config, down)
     }
 

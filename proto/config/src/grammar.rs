@@ -18,6 +18,6 @@ mod render;
 
 pub use lexer::split;
 pub use parser::parse;
-pub(crate) use parser::read;
+pub(crate) use parser::{read, read_with_spelling};
 pub(crate) use render::render_block;
 pub use render::{quote, render};

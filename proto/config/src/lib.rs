@@ -18,6 +18,7 @@ mod keyword;
 pub mod problem;
 pub mod schema;
 pub mod secrets;
+mod spelling;
 mod text;
 pub mod text_file;
 pub mod valid;
@@ -26,6 +27,7 @@ mod value;
 
 pub use bootstrap::Bootstrap;
 pub use candidate::Candidate;
+pub use compatibility::storable;
 pub use grammar::{parse, quote, render, split};
 pub use problem::{Position, Problem, Problems, Severity};
 pub use text::nearest;

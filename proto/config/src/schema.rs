@@ -79,9 +79,12 @@ pub struct Branch {
 }
 
 impl Branch {
-    /// What `name` means in here; keys are not among it.
+    /// What `name` means in here, in any letter case; keys are not among it.
     pub fn item(&self, name: &str) -> Option<Item> {
-        self.items.iter().find(|item| item.name() == name).copied()
+        self.items
+            .iter()
+            .find(|item| item.name().eq_ignore_ascii_case(name))
+            .copied()
     }
 
     /// Every word that may stand in here: keys first, then items.

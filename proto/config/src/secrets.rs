@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::candidate::{Block, Word};
+use crate::candidate::{Block, Candidate, Word};
 use crate::edit::Path;
 use crate::grammar::{quote, read, split};
 use crate::schema::{Item, Kind, Leaf};
@@ -15,12 +15,50 @@ pub const HIDDEN: &str = "(hidden)";
 
 /// Whether `text`, which may be any line of the shell, could have a secret in it.
 pub fn may_be_in(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
     SECRET_WORDS.iter().any(|word| text.contains(word))
+}
+
+fn is_secret(keyword: &str) -> bool {
+    SECRET_WORDS
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(keyword))
+}
+
+impl Candidate {
+    /// The same with a mark in the place of each secret.
+    #[must_use]
+    pub fn hidden(&self) -> Self {
+        self.with_secrets(|_| Some(HIDDEN.to_owned()))
+    }
+
+    /// The same with a value of the right form for each mark; see [`pretend`].
+    #[must_use]
+    pub fn with_placeholders(&self) -> Self {
+        self.with_secrets(|found| (found.word.text == HIDDEN).then(|| placeholder(found.leaf)))
+    }
+
+    fn with_secrets(&self, replacement: impl Fn(&Found) -> Option<String>) -> Self {
+        let mut copy = self.clone();
+        for found in secrets_of(self) {
+            if let Some(text) = replacement(&found) {
+                let block = copy.make(found.path.steps());
+                block.unset(found.leaf, |old| old == found.word.text);
+                block.put(
+                    found.leaf,
+                    Word {
+                        text,
+                        at: found.word.at,
+                    },
+                );
+            }
+        }
+        copy
+    }
 }
 
 /// `text` with the mark in the place of each secret.
 pub fn hide(text: &str) -> String {
-    let is_secret = |word: &str| SECRET_WORDS.contains(&word);
     if !may_be_in(text) {
         return text.to_owned();
     }
@@ -29,11 +67,16 @@ pub fn hide(text: &str) -> String {
         .into_iter()
         .map(|found| found.word.text)
         .collect();
-    let live = rewrite(text, |_, words| match words {
-        [.., (leaf, _), (value, _)] if is_secret(leaf) && values.contains(value) => {
-            Some(HIDDEN.to_owned())
+    let live = rewrite(text, |_, line| {
+        if !line
+            .split_whitespace()
+            .any(|word| is_secret(word.trim_matches('"')))
+        {
+            return None;
         }
-        _ => None,
+        let words = split(line).ok()?;
+        let [(leaf, _), (value, _)] = words.last_chunk()?;
+        (is_secret(leaf) && values.contains(value)).then(|| HIDDEN.to_owned())
     });
     let lines = live.split_inclusive('\n');
     lines.map(hide_in_comment).collect()
@@ -42,6 +85,9 @@ pub fn hide(text: &str) -> String {
 /// A comment may be a line that had a secret, so it is cut behind the name of any secret leaf. What is cut never depends on a
 /// secret's value: else whoever may commit comments could try thousands of guesses at once.
 fn hide_in_comment(line: &str) -> String {
+    if !line.contains('#') {
+        return line.to_owned();
+    }
     let words = split(line).ok();
     let is_start = |(at, _): &(usize, &str)| split(line.split_at(*at).0).ok() == words;
     let Some((start, _)) = line.match_indices('#').find(is_start) else {
@@ -52,9 +98,7 @@ fn hide_in_comment(line: &str) -> String {
     for word in comment.split_inclusive([' ', '\t']) {
         end += word.len();
         let (before, rest) = line.split_at(end);
-        if SECRET_WORDS.contains(&word.trim_start_matches('#').trim_end())
-            && !rest.trim().is_empty()
-        {
+        if is_secret(word.trim_start_matches('#').trim_end()) && !rest.trim().is_empty() {
             return format!("{before}{HIDDEN}\n");
         }
     }
@@ -78,14 +122,16 @@ pub fn pretend(text: &str) -> String {
     if !text.contains(HIDDEN) {
         return text.to_owned();
     }
-    unmark(text, |found| {
-        let method = if let Kind::Hash(method) = found.leaf.kind {
-            method
-        } else {
-            ""
-        };
-        Some(format!("{method}{}", "0".repeat(64)))
-    })
+    unmark(text, |found| Some(placeholder(found.leaf)))
+}
+
+fn placeholder(leaf: &Leaf) -> String {
+    let method = if let Kind::Hash(method) = leaf.kind {
+        method
+    } else {
+        ""
+    };
+    format!("{method}{}", "0".repeat(64))
 }
 
 /// What may be shown of a value of `leaf`.
@@ -97,6 +143,7 @@ pub(crate) const fn shown<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
 const SECRET_WORDS: [&str; 4] = ["secret", "auth-password", "password-hash", "key-hash"];
 
 struct Found {
+    path: Path,
     place: String,
     leaf: &'static Leaf,
     word: Word,
@@ -112,13 +159,12 @@ fn unmark(text: &str, value: impl Fn(&Found) -> Option<String>) -> String {
 }
 
 /// Replaces the last word of each line for which `value` has another one, and what follows it.
-fn rewrite(text: &str, value: impl Fn(u32, &[(String, u32)]) -> Option<String>) -> String {
+fn rewrite(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     for (number, line) in (1..).zip(without_mark(text).split_inclusive('\n')) {
-        let words = split(line).unwrap_or_default();
-        match value(number, &words).zip(words.last()) {
+        match value(number, line).and_then(|value| Some((value, split(line).ok()?.pop()?))) {
             Some((value, (_, column))) => {
-                out.extend((1..*column).zip(line.chars()).map(|(_, letter)| letter));
+                out.extend((1..column).zip(line.chars()).map(|(_, letter)| letter));
                 out.push_str(&quote(&value));
                 out.push('\n');
             }
@@ -129,17 +175,23 @@ fn rewrite(text: &str, value: impl Fn(u32, &[(String, u32)]) -> Option<String>) 
 }
 
 fn secrets(text: &str) -> Vec<Found> {
+    secrets_of(&read(text).0)
+}
+
+fn secrets_of(candidate: &Candidate) -> Vec<Found> {
     let mut found = Vec::new();
-    collect(&read(text).0.config, &Path::default(), &mut found);
+    collect(&candidate.config, &Path::default, &mut found);
     found
 }
 
-fn collect(block: &Block, path: &Path, found: &mut Vec<Found>) {
+/// `path` is a function because few blocks have a secret.
+fn collect(block: &Block, path: &dyn Fn() -> Path, found: &mut Vec<Found>) {
     for item in block.branch.items {
         match *item {
             Item::Leaf(leaf) if leaf.kind.is_secret() => {
                 found.extend(block.words(leaf).map(|word| Found {
-                    place: format!("{path} {}", leaf.name),
+                    path: path(),
+                    place: format!("{} {}", path(), leaf.name),
                     leaf,
                     word: word.clone(),
                 }));
@@ -147,7 +199,7 @@ fn collect(block: &Block, path: &Path, found: &mut Vec<Found>) {
             Item::Leaf(_) => {}
             Item::Branch(branch) => {
                 for inner in block.blocks(branch) {
-                    collect(inner, &path.below(inner), found);
+                    collect(inner, &|| path().below(inner), found);
                 }
             }
         }

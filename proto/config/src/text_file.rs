@@ -1,7 +1,8 @@
 //! Reads text with a size limit, so that a device or a wrong file cannot exhaust memory.
 
 use std::io::{self, Read};
-use std::string::FromUtf8Error;
+
+use crate::text::without_mark;
 
 /// Longest `node.toml`, in bytes; the longest that can mean anything is a tenth of it.
 pub const MAX_BOOTSTRAP_BYTES: usize = 64 << 10;
@@ -20,9 +21,9 @@ pub enum ReadError {
         "it is {0}, not a file: name the file that holds the text, or save the text to one first"
     )]
     NotAFile(&'static str),
-    /// Not what people type.
-    #[error("it is not text in UTF-8")]
-    NotText(#[source] FromUtf8Error),
+    /// The line with this number has another encoding.
+    #[error("line {0} is not text in UTF-8: save the file in that encoding")]
+    NotText(usize),
     /// What the kernel said.
     #[error(transparent)]
     Failed(#[from] io::Error),
@@ -36,5 +37,27 @@ pub fn read_text(from: impl Read, limit: usize) -> Result<String, ReadError> {
     if bytes.len() > limit {
         return Err(ReadError::TooLong { limit });
     }
-    String::from_utf8(bytes).map_err(ReadError::NotText)
+    if let Some(text) = utf16(&bytes) {
+        return Ok(text);
+    }
+    String::from_utf8(bytes).map_err(|error| {
+        let (valid, _) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
+        ReadError::NotText(valid.split(|it| *it == b'\n').count())
+    })
+}
+
+/// Decodes UTF-16 with a byte order mark, which a redirection on Windows writes.
+fn utf16(bytes: &[u8]) -> Option<String> {
+    let (pairs, []) = bytes.as_chunks::<2>() else {
+        return None;
+    };
+    let decode = match pairs.first()? {
+        [0xff, 0xfe] => u16::from_le_bytes,
+        [0xfe, 0xff] => u16::from_be_bytes,
+        _ => return None,
+    };
+    let text: String = char::decode_utf16(pairs.iter().copied().map(decode))
+        .collect::<Result<_, _>>()
+        .ok()?;
+    Some(without_mark(&text).to_owned())
 }

@@ -132,7 +132,8 @@ fn reading_stops_at_the_limit_however_much_would_follow() {
     let exact = std::io::repeat(b'#').take(1_000);
     assert_eq!(read_text(exact, 1_000).unwrap().len(), 1_000);
     assert!(matches!(
-        read_text(&b"\xff"[..], 10),
-        Err(ReadError::NotText(_))
+        read_text(&b"\n# Z\xfcrich"[..], 10),
+        Err(ReadError::NotText(2))
     ));
+    assert_eq!(read_text(&b"\xff\xfeZ\0\xfc\0"[..], 10).unwrap(), "Zü");
 }

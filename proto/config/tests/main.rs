@@ -10,3 +10,4 @@ mod manual;
 mod properties;
 mod rules;
 mod sample;
+mod spelling;

@@ -2,17 +2,20 @@
 //! names one.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
-use crate::candidate::{Block, Word};
+use super::{Block, UNINDEXED, Word};
 use crate::schema::Branch;
 
 /// The blocks of one branch, in the order of typing; a container has at most one.
+///
+/// Clones share each block until one of them changes it, so copying and comparing a tree is cheap.
 #[derive(Clone, Debug)]
 pub(super) struct Entries {
     branch: &'static Branch,
-    blocks: Vec<Block>,
-    /// Where the block with these keys stands.
-    places: HashMap<Vec<Word>, usize>,
+    blocks: Vec<Arc<Block>>,
+    /// Positions by key, once the list is longer than [`UNINDEXED`].
+    places: Option<Arc<HashMap<Vec<Word>, usize>>>,
 }
 
 impl PartialEq for Entries {
@@ -24,11 +27,11 @@ impl PartialEq for Entries {
 impl Eq for Entries {}
 
 impl Entries {
-    pub(super) fn new(branch: &'static Branch) -> Self {
+    pub(super) const fn new(branch: &'static Branch) -> Self {
         Self {
             branch,
             blocks: Vec::new(),
-            places: HashMap::new(),
+            places: None,
         }
     }
 
@@ -40,25 +43,35 @@ impl Entries {
         core::ptr::eq(self.branch, branch)
     }
 
-    pub(super) fn iter(&self) -> core::slice::Iter<'_, Block> {
-        self.blocks.iter()
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Block> {
+        self.blocks.iter().map(Arc::as_ref)
     }
 
-    pub(super) fn iter_mut(&mut self) -> core::slice::IterMut<'_, Block> {
-        self.blocks.iter_mut()
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Block> {
+        self.blocks.iter_mut().map(Arc::make_mut)
+    }
+
+    fn place(&self, keys: &[Word]) -> Option<usize> {
+        match &self.places {
+            Some(places) => places.get(keys).copied(),
+            None => self.blocks.iter().position(|it| it.keys == keys),
+        }
     }
 
     pub(super) fn get(&self, keys: &[Word]) -> Option<&Block> {
-        self.blocks.get(*self.places.get(keys)?)
+        self.blocks.get(self.place(keys)?).map(Arc::as_ref)
     }
 
     /// Takes the block with these keys out. No key is hashed anew: a merge may do this for each of them.
-    pub(super) fn take(&mut self, keys: &[Word]) -> Option<Block> {
-        let place = self.places.remove(keys)?;
-        self.places
-            .values_mut()
-            .filter(|it| **it > place)
-            .for_each(|it| *it -= 1);
+    pub(super) fn take(&mut self, keys: &[Word]) -> Option<Arc<Block>> {
+        let place = self.place(keys)?;
+        if let Some(places) = self.places.as_mut().map(Arc::make_mut) {
+            places.remove(keys);
+            places
+                .values_mut()
+                .filter(|it| **it > place)
+                .for_each(|it| *it -= 1);
+        }
         Some(self.blocks.remove(place))
     }
 
@@ -70,12 +83,14 @@ impl Entries {
         place: impl FnOnce(Option<usize>) -> usize,
     ) {
         if let Some(block) = (keys != beside).then(|| self.take(keys)).flatten() {
-            let place = place(self.places.get(beside).copied()).min(self.blocks.len());
-            self.places
-                .values_mut()
-                .filter(|it| **it >= place)
-                .for_each(|it| *it += 1);
-            self.places.insert(block.keys.clone(), place);
+            let place = place(self.place(beside)).min(self.blocks.len());
+            if let Some(places) = self.places.as_mut().map(Arc::make_mut) {
+                places
+                    .values_mut()
+                    .filter(|it| **it >= place)
+                    .for_each(|it| *it += 1);
+                places.insert(block.keys.clone(), place);
+            }
             self.blocks.insert(place, block);
         }
     }
@@ -90,10 +105,17 @@ impl Entries {
         keys: &[Word],
         make: impl FnOnce(&'static Branch, &[Word]) -> Block,
     ) -> &mut Block {
-        if let Some(place) = self.places.get(keys) {
-            return &mut self.blocks[*place];
+        if let Some(place) = self.place(keys) {
+            return Arc::make_mut(&mut self.blocks[place]);
         }
-        self.places.insert(keys.to_vec(), self.blocks.len());
-        self.blocks.push_mut(make(self.branch, keys))
+        if self.places.is_none() && self.blocks.len() >= UNINDEXED {
+            self.places = Some(Arc::new(
+                self.iter().map(|it| it.keys.clone()).zip(0..).collect(),
+            ));
+        }
+        if let Some(places) = &mut self.places {
+            Arc::make_mut(places).insert(keys.to_vec(), self.blocks.len());
+        }
+        Arc::make_mut(self.blocks.push_mut(Arc::new(make(self.branch, keys))))
     }
 }

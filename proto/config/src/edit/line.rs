@@ -12,8 +12,10 @@ impl Edit {
         };
         let words = split(line).map_err(|_| misread(0, "it has an invalid quote or character"))?;
         let mut words = words.into_iter().map(|(word, _)| word).peekable();
-        let deletes = words.next_if_eq("delete").is_some();
-        words.next_if_eq("config");
+        let deletes = words
+            .next_if(|it| it.eq_ignore_ascii_case("delete"))
+            .is_some();
+        words.next_if(|it| it.eq_ignore_ascii_case("config"));
         let words: Vec<_> = words.collect();
         let Reach { path, end, used } = Path::default().follow(&words)?;
         match (end, words.get(used..).unwrap_or_default(), deletes) {
@@ -23,6 +25,12 @@ impl Edit {
             (End::Leaf(leaf), [value], false) => {
                 PathError::check(leaf, value, used)?;
                 Ok(Self::Set(path, leaf, value.clone()))
+            }
+            (End::Leaf(leaf), [number, unit], false)
+                if let Some(value) = leaf.quantity(number, unit) =>
+            {
+                PathError::check(leaf, &value, used)?;
+                Ok(Self::Set(path, leaf, value))
             }
             (End::Leaf(leaf), rest @ ([] | [_]), true) => {
                 Ok(Self::Unset(path, leaf, rest.first().cloned()))

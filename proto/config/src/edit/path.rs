@@ -5,6 +5,7 @@ use core::fmt;
 use crate::candidate::{Block, Word};
 use crate::grammar::quote;
 use crate::schema::{Branch, CONFIG, Item, Leaf};
+use crate::spelling::KeySuffix;
 use crate::text::{excerpt, nearest};
 
 /// The way from `config` to a block, which need not be there.
@@ -18,14 +19,33 @@ pub struct Step {
     pub branch: &'static Branch,
     /// One for each key of the branch.
     pub keys: Vec<String>,
+    pub(crate) suffix: Option<KeySuffix>,
 }
 
 impl Step {
     pub(crate) fn of(block: &Block) -> Self {
         Self {
             branch: block.branch,
+            suffix: None,
             keys: block.keys.iter().map(|key| key.text.clone()).collect(),
         }
+    }
+
+    /// The block that this step names in `parent`. `80-90` does not name the range `80-95`.
+    pub(super) fn find<'a>(&self, parent: &'a Block) -> Option<&'a Block> {
+        let block = parent.entry(self.branch, &self.key_words())?;
+        let has = |suffix: &KeySuffix| block.words(suffix.leaf).any(|it| it.text == suffix.value);
+        self.suffix.as_ref().is_none_or(has).then_some(block)
+    }
+
+    /// Creates that block if necessary.
+    pub(super) fn make<'a>(&self, parent: &'a mut Block) -> &'a mut Block {
+        let block = parent.enter(self.branch, &self.key_words(), None);
+        if let Some(suffix) = &self.suffix {
+            block.unset(suffix.leaf, |_| true);
+            block.put(suffix.leaf, suffix.value.as_str().into());
+        }
+        block
     }
 
     pub(super) fn key_words(&self) -> Vec<Word> {
@@ -99,7 +119,7 @@ impl PathError {
 
     /// The word at `index` is no value of `leaf`, if that is so.
     pub fn check(leaf: &Leaf, value: &str, index: usize) -> Result<(), Self> {
-        leaf.kind.check(value).map_err(|fault| Self {
+        leaf.check(&leaf.standard(value)).map_err(|fault| Self {
             word: index,
             reason: format!("{}: {}; {}", leaf.name, fault.reason, fault.next_step),
         })
@@ -123,6 +143,15 @@ impl Path {
         Self(self.0.iter().take(depth).cloned().collect())
     }
 
+    /// The same block, without the values that keys such as `80-90` set in it.
+    #[must_use]
+    pub fn without_values(mut self) -> Self {
+        for step in &mut self.0 {
+            step.suffix = None;
+        }
+        self
+    }
+
     /// Its words behind `config`.
     pub fn words(&self) -> impl Iterator<Item = &str> {
         self.0.iter().flat_map(|step| {
@@ -139,7 +168,10 @@ impl Path {
             let (here, Some(word)) = (path.branch(), words.get(used)) else {
                 break End::Block;
             };
-            let key = here.keys.iter().position(|key| key.name == word);
+            let key = here
+                .keys
+                .iter()
+                .position(|key| key.name.eq_ignore_ascii_case(word));
             used += 1;
             let branch = match (key, here.item(word)) {
                 (Some(index), _) => break End::Key(index),
@@ -150,16 +182,25 @@ impl Path {
                     break End::Block;
                 }
             };
-            let mut keys = Vec::new();
+            let (mut keys, mut suffix) = (Vec::new(), None);
             for (leaf, key) in branch.keys.iter().zip(words.iter().skip(used)) {
+                let mut key = key.as_str();
+                if let Some((start, end)) = branch.split_key(key) {
+                    PathError::check(end.leaf, &end.value, used)?;
+                    (key, suffix) = (start, Some(end));
+                }
                 PathError::check(leaf, key, used + keys.len())?;
-                keys.push(key.clone());
+                keys.push(leaf.standard(key).into_owned());
             }
             used += keys.len();
             if keys.len() < branch.keys.len() {
                 break End::List(branch, keys);
             }
-            path.0.push(Step { branch, keys });
+            path.0.push(Step {
+                branch,
+                keys,
+                suffix,
+            });
         };
         Ok(Reach { path, end, used })
     }
@@ -185,7 +226,7 @@ impl Path {
     pub(super) fn with_keys(&self, keys: Vec<String>) -> Self {
         let mut path = self.clone();
         if let Some(last) = path.0.last_mut() {
-            last.keys = keys;
+            (last.keys, last.suffix) = (keys, None);
         }
         path
     }
@@ -195,7 +236,15 @@ impl Path {
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(CONFIG.name)?;
-        self.words()
-            .try_for_each(|word| write!(f, " {}", quote(word)))
+        for step in &self.0 {
+            write!(f, " {}", step.branch.name)?;
+            for key in &step.keys {
+                write!(f, " {}", quote(key))?;
+            }
+            if let Some(suffix) = &step.suffix {
+                write!(f, "{}{}", suffix.separator, suffix.value)?;
+            }
+        }
+        Ok(())
     }
 }

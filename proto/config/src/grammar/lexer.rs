@@ -1,7 +1,9 @@
 //! Splits text into lines of tokens with positions.
 
+use std::borrow::Cow;
+
 use crate::candidate::Word;
-use crate::findings::Findings;
+
 use crate::problem::{Position, Problem, Severity};
 use crate::text::excerpt;
 
@@ -9,71 +11,90 @@ use crate::text::excerpt;
 /// everything below them and in what is said about it, so one long word would be repeated at will.
 const LONGEST_WORD: usize = 255;
 
+/// A word of the input. Only quoted words are copied.
+#[derive(Clone, Debug)]
+pub(super) struct Token<'a> {
+    pub(super) text: Cow<'a, str>,
+    pub(super) at: Option<Position>,
+}
+
+impl Token<'_> {
+    pub(super) fn is(&self, keyword: &str) -> bool {
+        self.text.eq_ignore_ascii_case(keyword)
+    }
+
+    /// A word for the tree, at this token's position.
+    pub(super) fn word(&self, text: impl Into<String>) -> Word {
+        Word {
+            text: text.into(),
+            at: self.at,
+        }
+    }
+}
+
 /// One line that says something.
 #[derive(Clone, Debug)]
-pub(super) struct Line {
-    pub(super) words: Vec<Word>,
+pub(super) struct Line<'a> {
+    pub(super) words: Vec<Token<'a>>,
     /// Columns before its first word: what people mean by nesting.
     pub(super) indent: u32,
 }
 
-/// Every line that says something. A line with a broken word is reported and left out.
-pub(super) fn lines(text: &str, findings: &mut Findings) -> Vec<Line> {
-    let mut lines = Vec::new();
-    for (number, text) in (1..).zip(text.lines()) {
-        match words(text, number) {
+/// Every line that says something, or the error of its first broken word.
+pub(super) fn lines(text: &str) -> impl Iterator<Item = Result<Line<'_>, Problem>> {
+    (1..)
+        .zip(text.lines())
+        .filter_map(|(number, text)| match words(text, number) {
             Ok(words) => {
-                let first = words.first().and_then(|word| word.at);
-                if let Some(at) = first {
-                    let indent = at.column - 1;
-                    lines.push(Line { words, indent });
-                }
+                let indent = words.first()?.at?.column - 1;
+                Some(Ok(Line { words, indent }))
             }
-            Err(problem) => findings.error(problem),
-        }
-    }
-    lines
+            Err(problem) => Some(Err(problem)),
+        })
 }
 
 /// The words of one line, each with the column at which it begins, counted in characters from 1.
 pub fn split(line: &str) -> Result<Vec<(String, u32)>, Problem> {
-    let column = |word: &Word| word.at.map_or(1, |at| at.column);
+    let column = |word: &Token<'_>| word.at.map_or(1, |at| at.column);
     let words = words(line, 1)?.into_iter();
     Ok(words
-        .map(|word| (word.text.clone(), column(&word)))
+        .map(|word| (word.text.to_string(), column(&word)))
         .collect())
 }
 
-fn words(text: &str, line: u32) -> Result<Vec<Word>, Problem> {
-    let mut words = Vec::new();
-    let mut rest = (1..).zip(text.chars()).peekable();
-    while let Some((column, c)) = rest.next() {
+fn words(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
+    let (mut words, mut rest, mut column) = (Vec::new(), text, 1_u32);
+    // `rest` starts at the previous word, which has `length` bytes.
+    let mut length = 0;
+    loop {
+        let next = rest.split_at(length).1.trim_start();
+        if next.is_empty() || next.starts_with('#') {
+            return Ok(words);
+        }
+        let passed = rest.split_at(rest.len() - next.len()).0.chars().count();
+        column = column.saturating_add(u32::try_from(passed).unwrap_or(u32::MAX));
+        rest = next;
         let at = Position { line, column };
-        if c.is_whitespace() {
-            continue;
-        }
-        if c == '#' {
-            break;
-        }
-        let mut word = String::new();
-        if c == '"' {
-            quoted(&mut rest, &mut word).map_err(|fault| broken(at, fault))?;
-            if rest.peek().is_some_and(|(_, next)| !next.is_whitespace()) {
+        let word = if let Some(inside) = rest.strip_prefix('"') {
+            let (mut letters, mut word) = (inside.chars(), String::new());
+            quoted(&mut letters, &mut word).map_err(|fault| broken(at, fault))?;
+            length = rest.len() - letters.as_str().len();
+            if letters.next().is_some_and(|next| !next.is_whitespace()) {
                 return Err(broken(at, Broken::Glued));
             }
+            Cow::Owned(word)
         } else {
-            word.push(c);
-            while let Some((_, c)) = rest.next_if(|(_, c)| !c.is_whitespace()) {
-                word.push(c);
-            }
-        }
-        if word.chars().nth(LONGEST_WORD).is_some() {
+            length = rest.find(char::is_whitespace).unwrap_or(rest.len());
+            Cow::Borrowed(rest.split_at(length).0)
+        };
+        if word.len() > LONGEST_WORD && word.chars().nth(LONGEST_WORD).is_some() {
             return Err(too_long(at, &word));
         }
-        let at = Some(at);
-        words.push(Word { text: word, at });
+        words.push(Token {
+            text: word,
+            at: Some(at),
+        });
     }
-    Ok(words)
 }
 
 /// What can be wrong with a quoted word.
@@ -85,13 +106,13 @@ enum Broken {
 }
 
 /// Reads up to the closing quote.
-fn quoted(rest: &mut impl Iterator<Item = (u32, char)>, word: &mut String) -> Result<(), Broken> {
+fn quoted(rest: &mut impl Iterator<Item = char>, word: &mut String) -> Result<(), Broken> {
     loop {
-        let (_, c) = rest.next().ok_or(Broken::Open)?;
+        let c = rest.next().ok_or(Broken::Open)?;
         match c {
             '"' => return Ok(()),
             '\\' => {
-                let (_, escape) = rest.next().ok_or(Broken::Open)?;
+                let escape = rest.next().ok_or(Broken::Open)?;
                 word.push(match escape {
                     '"' | '\\' => escape,
                     'n' => '\n',

@@ -4,8 +4,44 @@ use crate::candidate::{Block, Candidate};
 use crate::schema::Item;
 
 /// The block form. Parsing it gives back an equal candidate.
+///
+/// Text that would exceed the size limit is written in the shortest form instead.
 pub fn render(candidate: &Candidate) -> String {
-    render_block(&candidate.config)
+    let mut text = render_block(&candidate.config);
+    if text.len() > types::MAX_CONFIGURATION_BYTES {
+        text.clear();
+        compact(&mut text, &candidate.config);
+    }
+    text
+}
+
+/// Writes no indentation or repeated keys, and continues the line if the block has one statement.
+fn compact(out: &mut String, from: &Block) {
+    let leaves = from.branch.items.iter().filter_map(|item| match item {
+        Item::Leaf(leaf) => Some(*leaf),
+        Item::Branch(_) => None,
+    });
+    let values: Vec<_> = leaves
+        .flat_map(|leaf| from.words(leaf).map(move |word| (leaf, word)))
+        .collect();
+    out.push_str(from.branch.name);
+    for key in &from.keys {
+        out.push(' ');
+        push_word(out, &key.text);
+    }
+    let is_single = values.len() + from.inner().count() == 1;
+    out.push(if is_single { ' ' } else { '\n' });
+    for (leaf, word) in values {
+        out.extend([leaf.name, " "]);
+        push_word(out, &word.text);
+        out.push('\n');
+    }
+    for inner in from.inner() {
+        compact(out, inner);
+    }
+    if !is_single {
+        out.push_str("exit\n");
+    }
 }
 
 /// The same for one block.

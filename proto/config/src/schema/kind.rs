@@ -217,21 +217,24 @@ fn check_password(text: &str) -> Result<(), Fault> {
 
 fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), Fault> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let range = if step == 1 {
-        format!("type a number from {min} to {max}")
-    } else {
-        format!("type a multiple of {step} from {min} to {max}")
+    let range = || {
+        if step == 1 {
+            format!("type a number from {min} to {max}")
+        } else {
+            format!("type a multiple of {step} from {min} to {max}")
+        }
     };
     match text.parse::<u64>() {
-        _ if !digits => Err(Fault::new("it is not a whole number", range)),
+        _ if !digits => Err(Fault::new("it is not a whole number", range())),
         Ok(number) if number < min || number > max => {
-            Err(Fault::new(format!("it is outside {min}–{max}"), range))
+            Err(Fault::new(format!("it is outside {min}–{max}"), range()))
         }
-        Ok(number) if number % step != 0 => {
-            Err(Fault::new(format!("it is not a multiple of {step}"), range))
-        }
+        Ok(number) if number % step != 0 => Err(Fault::new(
+            format!("it is not a multiple of {step}"),
+            range(),
+        )),
         Ok(_) => Ok(()),
-        Err(_) => Err(Fault::new(format!("it is outside {min}–{max}"), range)),
+        Err(_) => Err(Fault::new(format!("it is outside {min}–{max}"), range())),
     }
 }
 

@@ -84,6 +84,7 @@ impl Candidate {
                     let step = typed.map_or_else(
                         || Step {
                             branch: &ADJACENCY,
+                            suffix: None,
                             keys: vec![path.remote.to_string(), path.peer.to_owned()],
                         },
                         Step::of,

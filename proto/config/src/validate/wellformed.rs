@@ -25,7 +25,7 @@ fn check_leaf(block: &Block, leaf: &'static Leaf, found: &mut impl FnMut(Problem
     let mut typed = false;
     for word in block.words(leaf) {
         typed = true;
-        if let Err(fault) = leaf.kind.check(&word.text) {
+        if let Err(fault) = leaf.check(&word.text) {
             found(block.wrong(leaf, word, fault));
         }
     }

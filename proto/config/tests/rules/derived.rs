@@ -112,7 +112,7 @@ fn a_mistake_is_reported_once_at_its_line() {
     let text = PAIR.to_owned() + &vlans(1..=2);
     for (good, bad) in [
         ("lan tenant lan", "lan tenant nobody"),
-        ("source-nat true", "source-nat yes"),
+        ("source-nat true", "source-nat maybe"),
         ("ip 203.0.113.2", "ip 203.0.113.9"),
         ("vlan 2", "vlan 1"),
         ("vlan 2", "vlan 5000"),

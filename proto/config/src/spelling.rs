@@ -1,0 +1,144 @@
+//! Alternative spellings of values: any letter case, units, and the forms that `show` commands print.
+//!
+//! Only text that is invalid as written is converted, so no valid configuration changes its meaning.
+
+use std::borrow::Cow;
+
+use crate::schema::authority::{END_PORT, START_PORT};
+use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
+use crate::schema::{Branch, Fault, Item, Kind, Leaf};
+
+/// Units that convert into each other, as multiples of the smallest.
+#[rustfmt::skip]
+const UNITS: [&[(&str, u64)]; 2] = [
+    &[("us", 1), ("ms", 1_000), ("s", 1_000_000), ("m", 60_000_000), ("min", 60_000_000), ("h", 3_600_000_000), ("d", 86_400_000_000)],
+    &[("B", 1), ("bytes", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)],
+];
+
+/// The second part of a key such as `80-90` or `192.0.2.1/24`, which sets a leaf of the entry.
+#[derive(Clone, Debug)]
+pub(crate) struct KeySuffix {
+    pub(crate) separator: char,
+    pub(crate) leaf: &'static Leaf,
+    pub(crate) value: String,
+}
+
+impl Branch {
+    /// Splits a port range, or an interface address with a prefix length.
+    pub(crate) fn split_key<'a>(&self, text: &'a str) -> Option<(&'a str, KeySuffix)> {
+        let own = *self.keys.first()?;
+        let forms = [
+            (&START_PORT, '-', &END_PORT),
+            (&IP_ADDRESS, '/', &PREFIX_LENGTH),
+        ];
+        let (_, separator, leaf) = forms
+            .into_iter()
+            .find(|(key, ..)| core::ptr::eq(*key, own))?;
+        let (key, value) = text
+            .split_once(separator)
+            .filter(|(key, _)| !key.is_empty())?;
+        let Item::Leaf(leaf) = self.item(leaf.name)? else {
+            return None;
+        };
+        Some((
+            key,
+            KeySuffix {
+                separator,
+                leaf,
+                value: value.to_owned(),
+            },
+        ))
+    }
+}
+
+impl Leaf {
+    /// The standard spelling of `text`; unchanged if it has none.
+    pub fn standard<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        if let Some(keyword) = self.keyword(text) {
+            return keyword.into();
+        }
+        let unit_start = text
+            .find(|it: char| !it.is_ascii_digit() && it != '.')
+            .filter(|it| *it > 0);
+        let converted = unit_start.and_then(|start| {
+            let (number, unit) = text.split_at(start);
+            self.quantity(number, unit.trim_start())
+        });
+        converted.map_or(text.into(), Cow::Owned)
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "other kinds have no keywords"
+    )]
+    fn keyword(&self, text: &str) -> Option<&'static str> {
+        let is = |word: &str| word.eq_ignore_ascii_case(text);
+        match self.kind {
+            Kind::Flag if is("true") || is("yes") => Some("true"),
+            Kind::Flag if is("false") || is("no") => Some("false"),
+            Kind::Choice(words) => words()
+                .into_iter()
+                .find(|word| is(word) || *word == "icmp" && is("icmpv6")),
+            Kind::NumberOr { words, .. } => words.iter().copied().find(|word| is(word)),
+            Kind::Only(word) => is(word).then_some(word),
+            _ => None,
+        }
+    }
+
+    /// The value for `number` of `unit`, if it converts exactly into the unit of this leaf.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other kinds have no unit")]
+    pub fn quantity(&self, number: &str, unit: &str) -> Option<String> {
+        match self.kind {
+            Kind::Number { .. } | Kind::NumberOr { .. } if !self.unit.is_empty() => {
+                convert(number, unit, self.unit).map(|it| it.to_string())
+            }
+            Kind::Percentage if unit == "%" => {
+                crate::text::percentage(number).map(|_| number.to_owned())
+            }
+            Kind::Span => Some(format!("{number}{unit}"))
+                .filter(|it| unit.len() == 1 && self.kind.check(it).is_ok())
+                .or_else(|| Some(format!("{}s", convert(number, unit, "s")?))),
+            _ => None,
+        }
+    }
+
+    /// Checks a value in its standard spelling. The error of a number names the unit.
+    pub fn check(&self, text: &str) -> Result<(), Fault> {
+        self.kind.check(text).map_err(|mut fault| {
+            if !self.unit.is_empty() {
+                fault.next_step = format!("{} (in {})", fault.next_step, self.unit);
+            }
+            if matches!(self.kind, Kind::Address)
+                && let Ok(prefix) = text.parse::<ipnet::IpNet>()
+            {
+                fault.next_step = format!("type {}, without a prefix length", prefix.addr());
+            }
+            fault
+        })
+    }
+}
+
+/// Converts a decimal `number` between units. `None` unless the result is a whole number.
+fn convert(number: &str, from: &str, to: &str) -> Option<u64> {
+    let (multiplier, divisor) = UNITS
+        .iter()
+        .find_map(|units| {
+            let size = |unit: &str| {
+                Some(
+                    units
+                        .iter()
+                        .find(|(name, _)| name.eq_ignore_ascii_case(unit))?
+                        .1,
+                )
+            };
+            size(from).zip(size(to))
+        })
+        .or_else(|| from.eq_ignore_ascii_case(to).then_some((1, 1)))?;
+    let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u64 = format!("{whole}{decimals}").parse().ok()?;
+    let divisor = 10_u64
+        .checked_pow(decimals.len().try_into().ok()?)?
+        .checked_mul(divisor)?;
+    let scaled = digits.checked_mul(multiplier)?;
+    scaled.is_multiple_of(divisor).then(|| scaled / divisor)
+}

@@ -1,0 +1,145 @@
+//! Alternative spellings mean the same in files and in edits, and are stored so that every member can read them.
+
+#![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
+
+use std::fmt::Write as _;
+
+use config::edit::Edit;
+use config::schema::{Item, walk};
+use config::secrets::{hide, restore};
+use config::{Candidate, parse, render, storable};
+use proptest::prelude::*;
+use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
+
+const SITE: &str = include_str!("../examples/site.conf");
+
+fn full(line: &str) -> String {
+    let interface = "router r node a device-interface d network-interface n";
+    format!("config authority {}\n", line.replace('$', interface))
+}
+
+fn edited(line: &str) -> Candidate {
+    let mut candidate = Candidate::default();
+    candidate.apply(&Edit::read(line).unwrap()).unwrap();
+    candidate
+}
+
+#[test]
+fn printed_forms_equal_the_standard_ones() {
+    for (typed, standard) in [
+        ("SERVICE Web Enabled true", "service Web enabled true"),
+        ("service s enabled True", "service s enabled true"),
+        ("service s enabled no", "service s enabled false"),
+        ("service s transport ICMPv6", "service s transport icmp"),
+        (
+            "service s access-policy Lan permission ALLOW",
+            "service s access-policy Lan permission allow",
+        ),
+        (
+            "service s transport TCP port-range 80-90",
+            "service s transport tcp port-range 80 end-port 90",
+        ),
+        (
+            "$ address 2001:db8::1/64",
+            "$ address 2001:db8::1 prefix-length 64",
+        ),
+        (
+            "session-type t timeout 1.5 s",
+            "session-type t timeout 1500",
+        ),
+        (
+            "session-type t timeout 5min",
+            "session-type t timeout 300000",
+        ),
+    ] {
+        let (typed, standard) = (full(typed), full(standard));
+        let expected = parse(&standard).unwrap();
+        assert_eq!(parse(&typed).unwrap(), expected, "{typed}");
+        assert_eq!(edited(&typed), expected, "{typed}");
+        assert_eq!(storable(typed.clone(), ClusterVersion::V16), typed);
+        assert_eq!(storable(typed, ClusterVersion::V13), render(&expected));
+        assert_eq!(storable(standard.clone(), ClusterVersion::V13), standard);
+    }
+}
+
+#[test]
+fn every_number_takes_its_unit_and_names_it_in_errors() {
+    for place in walk() {
+        if let Item::Leaf(leaf) = place.item
+            && !leaf.unit.is_empty()
+        {
+            assert_eq!(
+                leaf.standard(&format!("85{}", leaf.unit)),
+                "85",
+                "{}",
+                place.path
+            );
+            let fault = leaf.check("many").unwrap_err();
+            assert!(fault.next_step.ends_with(&format!("(in {})", leaf.unit)));
+        }
+    }
+}
+
+#[test]
+fn inexact_and_contradictory_values_are_refused() {
+    for value in ["1500.5ms", "2000 KiB", "99999999999999999d"] {
+        assert!(Edit::read(&full(&format!("session-type t timeout {value}"))).is_err());
+    }
+    let range = |ports: &str| full(&format!("service s transport tcp port-range {ports}"));
+    assert!(parse(&[range("80-90"), range("80-95")].concat()).is_err());
+    let delete = |ports: &str| Edit::read(&format!("delete {}", range(ports))).unwrap();
+    let mut candidate = edited(&range("80-90"));
+    assert!(candidate.apply(&delete("80-95")).is_err());
+    candidate.apply(&delete("80-90")).unwrap();
+}
+
+#[test]
+fn a_secret_is_hidden_in_any_letter_case() {
+    let text = full("security s key 1 SECRET hunter2");
+    assert!(!hide(&text).contains("hunter2"));
+    assert_eq!(restore(&hide(&text), &text), text);
+}
+
+#[test]
+fn carriage_returns_alone_are_named() {
+    let problems = config::check(&SITE.replace('\n', "\r")).unwrap_err();
+    assert!(matches!(problems.as_slice(), [only] if only.reason.contains("CR")));
+}
+
+#[test]
+fn text_within_the_limit_is_rendered_within_it() {
+    let mut text = format!("{SITE}config authority service large\n");
+    for host in 0..0xffff {
+        writeln!(
+            text,
+            "address 2001:0db8:0000:0000:0000:0000:0000:{host:04x}/128"
+        )
+        .unwrap();
+    }
+    text.push_str("exit\n");
+    let candidate = parse(&text).unwrap();
+    assert!(
+        candidate
+            .render_at(&config::edit::Path::default())
+            .unwrap()
+            .len()
+            > MAX_CONFIGURATION_BYTES
+    );
+    let rendered = render(&candidate);
+    assert!(rendered.len() <= text.len());
+    assert!(parse(&rendered).is_ok_and(|it| it == candidate));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn valid_and_standard_values_stay_unchanged(text in "[0-9.]{0,4} ?(s|ms|M|h|%|KiB|True|no|tcp|é)?") {
+        for place in walk() {
+            let Item::Leaf(leaf) = place.item else { continue };
+            let standard = leaf.standard(&text).into_owned();
+            prop_assert!(standard == text || leaf.check(&text).is_err(), "{}", place.path);
+            prop_assert!(leaf.standard(&standard) == standard, "{}", place.path);
+        }
+    }
+}
