@@ -37,7 +37,7 @@ fn reworded(words: &[String]) -> Vec<String> {
         [option, _, ..] if option.starts_with("--socket=") => 1,
         _ => 0,
     });
-    let command = match command.first().map(String::as_str) {
+    let command = match command.first().map(|it| it.to_ascii_lowercase()).as_deref() {
         Some("show" | "request") => cli::with_dashes(&Arguments::command(), command),
         _ => command.to_vec(),
     };

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cli::text_of;
+use cli::configuration_text;
 use config::text_file::ReadError;
 use config::{Problem, Valid};
 use raft::{Control, Health, ProposeError};
@@ -171,7 +171,7 @@ pub(crate) async fn obtain(
 /// the node again must hear that nothing came of it.
 fn warn_of_another(path: &Path, running: &Running) {
     // The node needs the file no more: that it has gone is nobody's mistake.
-    let Ok(text) = text_of(path, types::MAX_CONFIGURATION_BYTES) else {
+    let Ok(text) = configuration_text(path) else {
         return;
     };
     if means_the_same(&text, &running.record.text) {
@@ -264,7 +264,7 @@ fn first_to_run(path: &Path, site: &Site) -> Result<String, ConfigurationError> 
 }
 
 fn read_first(path: &Path) -> Result<(String, Valid), ConfigurationError> {
-    let read = text_of(path, types::MAX_CONFIGURATION_BYTES);
+    let read = configuration_text(path);
     let text = read.map_err(|source| ConfigurationError::Unreadable {
         path: path.to_owned(),
         source,

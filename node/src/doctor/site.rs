@@ -75,9 +75,7 @@ impl Site {
             return check.skip("this node has not received a router configuration yet");
         };
         let path = file.display();
-        let valid = match cli::text_of(&file, types::MAX_CONFIGURATION_BYTES)
-            .map(|text| config::check(&text))
-        {
+        let valid = match cli::configuration_text(&file).map(|text| config::check(&text)) {
             Ok(Ok(valid)) => valid,
             Ok(Err(_)) => {
                 return check.error(

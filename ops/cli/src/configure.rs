@@ -8,6 +8,7 @@ use proto::ops::{
     CommitConfigReply, CommitConfigRequest, CompareConfigRequest, ConfirmConfigRequest,
 };
 use serde_json::{Value, json};
+use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 
 use crate::args::{CommitArgs, CommitOptions, ConfigureCommand};
 use crate::client::Client;
@@ -134,9 +135,16 @@ pub(crate) fn request(how: &CommitOptions) -> CommitConfigRequest {
 }
 
 pub(crate) async fn send(
-    request: CommitConfigRequest,
+    mut request: CommitConfigRequest,
     how: &CommitOptions,
 ) -> Result<CommitConfigReply, Failure> {
+    request.text = config::storable(request.text, ClusterVersion::NEWEST);
+    if request.text.len() > MAX_CONFIGURATION_BYTES {
+        return Err(Failure::Cannot(format!(
+            "the configuration has {} bytes without indentation and comments, and the limit is {MAX_CONFIGURATION_BYTES}; nothing was sent",
+            request.text.len()
+        )));
+    }
     let socket = &how.options.socket;
     let client = Client::connect(socket, how.options.node.as_deref()).await?;
     let asked = client.change(|mut node| async move { node.commit_config(request).await });

@@ -51,7 +51,7 @@ pub use failure::{
 };
 pub use import::{ImportArgs, run_import};
 pub use members::{MembersAction, members, run_members};
-pub use regular_file::text_of;
+pub use regular_file::{configuration_text, text_of};
 pub use render::date_line;
 pub use request::{request, run_request};
 pub use setup::{SetupArgs, run_setup};

@@ -18,6 +18,24 @@ pub fn text_of(file: &Path, limit: usize) -> Result<String, ReadError> {
     read_text(File::open(file)?, limit)
 }
 
+/// The text of a configuration file, without its indentation if it exceeds the size limit otherwise.
+pub fn configuration_text(file: &Path) -> Result<String, ReadError> {
+    let limit = types::MAX_CONFIGURATION_BYTES;
+    let too_long = ReadError::TooLong { limit };
+    let text = match text_of(file, 4 * limit) {
+        Ok(text) if text.len() > limit => text,
+        Err(ReadError::TooLong { .. }) => return Err(too_long),
+        other => return other,
+    };
+    let unindented: String = text
+        .lines()
+        .flat_map(|line| [line.trim_start(), "\n"])
+        .collect();
+    Some(unindented)
+        .filter(|it| it.len() <= limit)
+        .ok_or(too_long)
+}
+
 fn what(kind: FileType) -> &'static str {
     if kind.is_dir() {
         "a directory"
@@ -32,11 +50,10 @@ fn what(kind: FileType) -> &'static str {
 
 /// The configuration in `file`, in the operators' grammar also if the file is JSON.
 pub(crate) fn configuration_in(file: &Path) -> Result<String, Failure> {
-    let text =
-        text_of(file, types::MAX_CONFIGURATION_BYTES).map_err(|cause| Failure::Unreadable {
-            path: file.to_owned(),
-            cause,
-        })?;
+    let text = configuration_text(file).map_err(|cause| Failure::Unreadable {
+        path: file.to_owned(),
+        cause,
+    })?;
     if !is_json(file) {
         return Ok(text);
     }
@@ -46,11 +63,12 @@ pub(crate) fn configuration_in(file: &Path) -> Result<String, Failure> {
             file.display()
         ))
     };
-    let tree = serde_json::from_str(&text).map_err(|error| cannot(error.to_string()))?;
+    let tree = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+        .map_err(|error| cannot(error.to_string()))?;
     config::json::read(&tree).map_err(|error| cannot(error.to_string()))
 }
 
 pub(crate) fn is_json(file: &Path) -> bool {
     file.extension()
-        .is_some_and(|extension| extension == "json")
+        .is_some_and(|extension| extension.eq_ignore_ascii_case("json"))
 }

@@ -211,7 +211,7 @@ impl Shell {
         echo: bool,
     ) -> Result<u8, Failure> {
         for line in lines {
-            let line = line?;
+            let line = line?.trim_start_matches('\u{feff}').to_owned();
             if echo {
                 let shown = if config::secrets::may_be_in(&line) {
                     "(line hidden: it may contain a secret)"

@@ -212,13 +212,14 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
                 it,
                 view::processes
             )),
-            Some(SystemView::Utilization(UtilizationView::SessionProcessors {
-                detail, ..
-            })) => {
-                let part = if detail.is_some() {
-                    view::utilization_detail
-                } else {
+            Some(SystemView::Utilization(asked)) => {
+                let part = if matches!(
+                    asked,
+                    UtilizationView::SessionProcessors { detail: None, .. }
+                ) {
                     view::utilization
+                } else {
+                    view::utilization_detail
                 };
                 ask!(show_processors, ShowProcessorsRequest {}, |it| Part(
                     it, part

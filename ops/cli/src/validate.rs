@@ -1,18 +1,16 @@
 //! `tandem validate FILE`: lists all problems in a file, each with its path, value and reason.
 
 use core::fmt::Write as _;
-use std::ffi::OsStr;
 use std::path::Path;
 use std::process::ExitCode;
 
 use config::text_file::MAX_BOOTSTRAP_BYTES;
 use config::{Bootstrap, Problem, Problems, Severity};
 use serde::Serialize;
-use types::MAX_CONFIGURATION_BYTES;
 
 use crate::args::ValidateArgs;
 use crate::failure::{EXIT_COMMAND, Failure};
-use crate::regular_file::{configuration_in, text_of};
+use crate::regular_file::{configuration_in, configuration_text, text_of};
 use crate::show::{Page, print};
 
 /// Most problems that people are shown: more than anybody mends before asking again.
@@ -67,7 +65,10 @@ fn check(file: &Path, inspect: Inspect) -> Result<(bool, Problems), Failure> {
         path: file.to_owned(),
         cause,
     };
-    let problems = if file.extension() == Some(OsStr::new("toml")) {
+    let problems = if file
+        .extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case("toml"))
+    {
         let text = text_of(file, MAX_BOOTSTRAP_BYTES).map_err(unreadable)?;
         let folder = file.parent().unwrap_or(Path::new(""));
         Problems::from(match config::bootstrap::read(&text) {
@@ -116,7 +117,7 @@ fn check_together(bootstrap: &Bootstrap) -> Vec<Problem> {
         reason,
         next_step,
     };
-    match text_of(file, MAX_CONFIGURATION_BYTES).map(|text| config::examine(&text)) {
+    match configuration_text(file).map(|text| config::examine(&text)) {
         Ok((Some(valid), _)) => bootstrap.check_against(&valid),
         Ok((None, problems)) => {
             let next = format!("see them with `tandem validate {}`", file.display());

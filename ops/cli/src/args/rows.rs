@@ -26,7 +26,7 @@ impl FromStr for Rows {
 
     fn from_str(text: &str) -> Result<Self, String> {
         match text.parse() {
-            _ if text == "all" => Ok(Self::All),
+            _ if text.eq_ignore_ascii_case("all") => Ok(Self::All),
             Ok(count) if count > 0 => Ok(Self::At(count)),
             Ok(_) | Err(_) => Err("expected a positive number or 'all'".to_owned()),
         }

@@ -39,7 +39,7 @@ impl FromStr for Since {
         };
         let ago = types::retention::parse_span(text).map(Self::Ago);
         ago.or_else(|| at().map(|time| Self::At(millis(time))))
-            .or_else(|| (text == "launch").then_some(Self::Launch))
+            .or_else(|| text.eq_ignore_ascii_case("launch").then_some(Self::Launch))
             .ok_or("expected a number with s, m, h or d, such as 45m; a time in UTC, such as 2026-11-21T10:40:00; or launch")
     }
 }

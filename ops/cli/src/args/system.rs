@@ -46,6 +46,9 @@ pub enum SystemView {
 /// Resources whose utilization can be shown.
 #[derive(Clone, Debug, Subcommand)]
 pub enum UtilizationView {
+    /// Short for 'session-processors detail'.
+    #[command(after_help = "Examples:\n  tandem show system utilization detail")]
+    Detail(ShowOptions),
     /// Show current and peak utilization of the session processor threads.
     #[command(after_help = "\
 Examples:
@@ -75,7 +78,10 @@ impl SystemArgs {
             Some(
                 SystemView::Connectivity { options, .. }
                 | SystemView::Processes(options)
-                | SystemView::Utilization(UtilizationView::SessionProcessors { options, .. })
+                | SystemView::Utilization(
+                    UtilizationView::SessionProcessors { options, .. }
+                    | UtilizationView::Detail(options),
+                )
                 | SystemView::Version(options),
             ) => options,
         }

@@ -110,14 +110,17 @@ impl Shell {
             );
         }
         let text = config::render(&draft.candidate);
-        let (valid, problems) = config::examine(&config::secrets::pretend(&text));
+        let checked = draft.candidate.with_placeholders().validate();
+        let problems = checked
+            .as_ref()
+            .map_or_else(Vec::as_slice, config::Valid::warnings);
         // Lines of a text that nobody has seen say nothing.
-        let placeless = problems.listed().iter().map(|it| config::Problem {
+        let placeless = problems.iter().map(|it| config::Problem {
             at: None,
             ..it.clone()
         });
         let problems = config::Problems::from(placeless.collect::<Vec<_>>());
-        if valid.is_none() {
+        if checked.is_err() {
             return Ok(invalid(Path::new(NAME), &problems, how.options.json)?);
         }
         let reply = send(
@@ -199,6 +202,7 @@ impl Shell {
     }
 
     pub(super) async fn compare(&mut self, words: &[String], options: RequestOptions) -> Outcome {
+        let words: Vec<_> = words.iter().map(|it| it.to_ascii_lowercase()).collect();
         let words: Vec<_> = words
             .iter()
             .map(String::as_str)

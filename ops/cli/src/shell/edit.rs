@@ -19,7 +19,8 @@ impl Shell {
             here.as_ref()
                 .is_some_and(|here| here.branch().words().any(|known| known == word))
         };
-        let plain: Vec<_> = words.iter().map(String::as_str).collect();
+        let keywords: Vec<_> = words.iter().map(|it| it.to_ascii_lowercase()).collect();
+        let plain: Vec<_> = keywords.iter().map(String::as_str).collect();
         let (from, first, which) = match plain.as_slice() {
             [word, ..] if is_known(word) => return Some(self.enter(self.here(), words, 0).await),
             ["config" | "configure", ..] => {
@@ -101,7 +102,10 @@ impl Shell {
         };
         match end {
             End::Leaf(leaf) => {
-                let value = value(&leaf.kind.describe())?;
+                let value = match words.get(used..) {
+                    Some([number, unit]) if let Some(value) = leaf.quantity(number, unit) => value,
+                    _ => value(&leaf.kind.describe())?,
+                };
                 // A line of 'show config' that is pasted keeps the secret that is there.
                 if !(leaf.kind.is_secret() && value == config::secrets::HIDDEN) {
                     PathError::check(leaf, &value, used)?;
@@ -114,22 +118,20 @@ impl Shell {
                 let own = path
                     .steps()
                     .last()
-                    .and_then(|step| step.keys.get(index))
-                    .cloned()
-                    .unwrap_or_default();
-                if value(&own)? != own {
-                    return Err(PathError {
-                        word: used,
-                        reason: format!("this entry is {own}: clone it and delete it to rename it"),
-                    }
-                    .into());
+                    .and_then(|step| step.branch.keys.get(index).zip(step.keys.get(index)));
+                if let Some((leaf, own)) = own
+                    && leaf.standard(&value(own)?) != *own
+                {
+                    let reason =
+                        format!("this entry is {own}: clone it and delete it to rename it");
+                    return Err(PathError { word: used, reason }.into());
                 }
                 self.apply(&Edit::Create(path)).await
             }
             End::Block | End::List(..) => {
                 whole(&path, &end, words, used)?;
                 self.apply(&Edit::Create(path.clone())).await?;
-                self.context.push(path);
+                self.context.push(path.without_values());
                 said("")
             }
         }
@@ -186,7 +188,7 @@ impl Shell {
     pub(super) async fn shift(&mut self, words: &[String]) -> Outcome {
         let found = self.operand(words)?;
         let (used, is_last) = (found.used, found.used + 1 == words.len());
-        let whither = match words.get(used).map(String::as_str) {
+        let whither = match words.get(used).map(|it| it.to_ascii_lowercase()).as_deref() {
             Some("first") if is_last => MoveTarget::First,
             Some("last") if is_last => MoveTarget::Last,
             Some("before") => MoveTarget::Before(keys_at(&found, words, used + 1)?),
@@ -232,7 +234,7 @@ impl Shell {
 
     /// What the words behind a command name: from the top if they begin with `config`.
     pub(super) fn operand(&self, words: &[String]) -> Result<Reach, PathError> {
-        match words.get(1).map(String::as_str) {
+        match words.get(1).map(|it| it.to_ascii_lowercase()).as_deref() {
             Some("config") => reach(&Path::default(), words, 2),
             _ => reach(&self.here(), words, 1),
         }
@@ -315,7 +317,11 @@ fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>,
     for ((leaf, key), index) in leaves.iter().zip(keys).zip(first..) {
         PathError::check(leaf, key, index)?;
     }
-    Ok(keys.to_vec())
+    Ok(leaves
+        .iter()
+        .zip(keys)
+        .map(|(leaf, key)| leaf.standard(key).into_owned())
+        .collect())
 }
 
 fn values(leaf: &Leaf, typed: &[String]) -> String {

@@ -88,6 +88,7 @@ pub(super) fn groups(text: &str) -> Result<Groups, (usize, String)> {
 
 impl Line {
     pub(super) fn read(text: &str) -> Result<Self, (usize, String)> {
+        let text = without_prompt(text);
         let text = text.trim_end();
         if let Some(text) = text.strip_suffix('?').filter(|text| !text.contains('#')) {
             return Ok(Self {
@@ -110,7 +111,8 @@ impl Line {
         }
         if let [first, .., word, seconds] = words.as_slice()
             && let (true, Some(pause)) = (
-                first == "show" && ["watch", "--watch", "repeat"].contains(&word.as_str()),
+                first.eq_ignore_ascii_case("show")
+                    && ["watch", "--watch", "repeat"].contains(&word.to_ascii_lowercase().as_str()),
                 pause(seconds),
             )
         {
@@ -125,7 +127,11 @@ impl Line {
             pipes.insert(0, Pipe::Json);
         }
         let repeats = pipes.iter().any(|pipe| matches!(pipe, Pipe::Repeat(_)));
-        if repeats && words.first().is_none_or(|first| first != "show") {
+        if repeats
+            && words
+                .first()
+                .is_none_or(|first| !first.eq_ignore_ascii_case("show"))
+        {
             return Err((
                 columns.first().copied().unwrap_or(1),
                 "only show can be repeated".to_owned(),
@@ -212,6 +218,18 @@ impl Line {
     }
 }
 
+/// Replaces a pasted prompt such as `*admin@a.pair (tenant[name=lan])#` with spaces, which keeps the columns.
+fn without_prompt(text: &str) -> String {
+    let is_prompt = |start: &str| match start.trim_start().split_once(' ') {
+        Some((user, block)) => user.contains('@') && block.starts_with('(') && block.ends_with(')'),
+        None => start.contains('@'),
+    };
+    match text.split_once('#') {
+        Some((start, rest)) if is_prompt(start) => " ".repeat(start.chars().count() + 1) + rest,
+        Some(_) | None => text.to_owned(),
+    }
+}
+
 fn pause(seconds: &str) -> Option<Duration> {
     seconds
         .parse()
@@ -231,7 +249,12 @@ impl Pipe {
                 .parse()
                 .map_err(|_| wrong("expected a number of lines"))
         };
-        let plain: Vec<_> = words.iter().map(String::as_str).collect();
+        let name = words.first().map(|it| it.to_ascii_lowercase());
+        let plain: Vec<_> = name
+            .iter()
+            .chain(words.iter().skip(1))
+            .map(String::as_str)
+            .collect();
         match plain.as_slice() {
             [name @ ("grep" | "match" | "except"), flags @ .., pattern]
                 if flags.iter().all(|it| ["-i", "-v"].contains(it)) =>

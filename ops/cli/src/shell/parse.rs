@@ -31,7 +31,8 @@ impl<'a> ParsedLine<'a> {
             operands: Vec::new(),
             arguments: Vec::new(),
         };
-        for word in words {
+        for typed in words {
+            let word = &it.keyword(typed).unwrap_or_else(|| typed.clone());
             let mut argument = word.clone();
             let option = it
                 .command
@@ -53,6 +54,28 @@ impl<'a> ParsedLine<'a> {
             it.arguments.push(argument);
         }
         it
+    }
+
+    /// `word` in lower case, if that is a keyword here. Where a name may stand, the word keeps its case.
+    fn keyword(&self, word: &str) -> Option<String> {
+        let lower = Some(word.to_ascii_lowercase()).filter(|it| it != word)?;
+        let repeated = self
+            .command
+            .get_positionals()
+            .last()
+            .filter(|it| matches!(it.get_action(), ArgAction::Append));
+        let next = self
+            .awaits
+            .or(self.command.get_positionals().nth(self.operands.len()))
+            .or(repeated);
+        let choices = next.map(Arg::get_possible_values);
+        let is_choice = choices.iter().flatten().any(|it| it.get_name() == lower);
+        let may_be_name = self.awaits.is_some() || choices.is_some_and(|it| it.is_empty());
+        let is_option = self
+            .command
+            .get_arguments()
+            .any(|it| it.get_long() == Some(lower.trim_start_matches("--")));
+        (is_choice || !may_be_name && (is_option || self.inner(&lower).is_some())).then_some(lower)
     }
 
     /// The subcommand that `word` names or uniquely abbreviates. Names take precedence over aliases.
