@@ -1,5 +1,6 @@
 //! Obtains the committed configuration and applies it to this node.
 
+pub(crate) mod cache;
 pub(crate) mod confirm;
 pub(crate) mod devices;
 pub(crate) mod reconcile;

@@ -20,7 +20,7 @@ pub(crate) mod management;
 pub(crate) mod nat;
 pub(crate) mod neighbors;
 mod peers;
-mod policy;
+pub(crate) mod policy;
 pub(crate) mod redundancy;
 pub(crate) mod router_advertisements;
 pub(crate) mod routes;

@@ -61,6 +61,7 @@ pub(crate) struct NodeView {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
     pub(crate) running: watch::Receiver<Running>,
+    pub(crate) config_cache: crate::configuration::cache::ConfigCache,
     /// What the parts that cannot change while they run were made from.
     pub(crate) started_with: Arc<Valid>,
     pub(crate) verdict: watch::Receiver<Verdict>,

@@ -45,6 +45,7 @@ use crate::api::peer_rpc::serve_peer;
 use crate::api::{Api, startup};
 use crate::bootstrap::removed::RemovalWatch;
 use crate::bootstrap::{heartbeat_key, keep_members};
+use crate::configuration::cache::ConfigCache;
 use crate::configuration::running::Running;
 use crate::configuration::{reconcile, running};
 use crate::monitoring;
@@ -161,6 +162,7 @@ struct Parts {
     data_plane: forwarding::Handle,
     roles: Roles,
     grouping: Grouping,
+    config_cache: ConfigCache,
     hooks: Vec<config::bootstrap::Hook>,
     pair_key: PairKey,
     records: Records,
@@ -215,6 +217,7 @@ fn start(
         roles,
         grouping,
         hooks: bootstrap.hooks.clone(),
+        config_cache: ConfigCache::default(),
         pair_key: heartbeat_key.clone(),
         records,
     };

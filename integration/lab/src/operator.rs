@@ -118,7 +118,12 @@ impl Operator {
         )
     }
 
-    /// `request ha switchover`; returns once another node has the role.
+    /// Runs `lines` in one shell.
+pub fn shell(&self, lines: &[&str]) -> Result<(), ObserveError> {
+    self.order(["shell"].iter().chain(lines).map(OsStr::new))
+}
+
+/// `request ha switchover`; returns once another node has the role.
     pub fn switch_over(&self) -> Result<(), ObserveError> {
         self.order(["request", "ha", "switchover"].map(OsStr::new))
     }

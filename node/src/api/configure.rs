@@ -1,6 +1,8 @@
 //! Configuration commits, their validation and their history.
 
+pub(crate) mod applied;
 pub(crate) mod commit;
 pub(crate) mod history;
 pub(crate) mod impact;
 pub(crate) mod proposal;
+mod session_impact;

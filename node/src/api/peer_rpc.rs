@@ -7,6 +7,7 @@ use raft::PeerRequest;
 use raft_state::Versioned;
 
 use super::Api;
+use super::configure::applied::await_running;
 use super::configure::commit::check_config;
 use crate::peer::rpc::{ENTRIES, Envelope, Request, encode};
 
@@ -53,6 +54,7 @@ async fn handle_request(ctx: &Api, question: &[u8], place: &NodeSlot) -> Option<
             encode(checked.ok()?.map(|objection| objection.to_string()))
         }
         Request::Leases(update) => encode(ctx.view.dhcp.receive(&update).await),
+        Request::Applied(revision) => encode(await_running(&ctx.view, revision).await),
         Request::Journal(known) => encode(beyond(&known)),
         Request::JournalInWords(known) => encode(
             beyond(&known)

@@ -15,6 +15,7 @@ use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 use types::{Instant, NodeId, Revision};
 
+use super::cache::ConfigCache;
 use super::running;
 use super::running::Running;
 use crate::plan;
@@ -66,6 +67,7 @@ pub(crate) struct Reconciler {
     pub(crate) running: watch::Sender<Running>,
     pub(crate) leases: watch::Receiver<dhcp::Leases>,
     pub(crate) refused: Option<Refused>,
+    pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
 }
 
@@ -99,7 +101,7 @@ impl Reconciler {
 
     async fn follow(
         &mut self,
-        state: &ControlState,
+        state: &Arc<ControlState>,
         lineage: Option<ControlLineage>,
         has_caught_up: bool,
     ) {
@@ -133,13 +135,12 @@ impl Reconciler {
     }
 
     /// Puts in force what is agreed on, or remembers why not and when to try again.
-    async fn take_over(&mut self, state: &ControlState, has_caught_up: bool) {
+    async fn take_over(&mut self, state: &Arc<ControlState>, has_caught_up: bool) {
         let is_replaced = self.running.borrow().is_replaced_by(state, has_caught_up);
-        let next = is_replaced.then(|| running::check(state)).flatten();
-        let Some(next) = next else {
+        if !is_replaced {
             self.refused = None;
             return;
-        };
+        }
         let (revision, now) = (state.revision(), self.clock.now());
         let before = self
             .refused
@@ -147,8 +148,12 @@ impl Reconciler {
         if self.refused.is_some() {
             return;
         }
-        let outcome = match next {
-            Ok(next) => self.apply(next).await,
+        let (state, cache) = (Arc::clone(state), self.cache.clone());
+        let loading = tokio::task::spawn_blocking(move || running::check_cached(&state, &cache));
+        let outcome = match loading.await {
+            Ok(Some(Ok(next))) => self.apply(next).await,
+            Ok(Some(Err(error))) => Err(error.into()),
+            Ok(None) => return,
             Err(error) => Err(error.into()),
         };
         if let Err(error) = outcome {

@@ -15,6 +15,7 @@ use runtime::Clock;
 use tokio::sync::watch;
 use types::Revision;
 
+use super::cache::ConfigCache;
 use super::devices;
 use crate::process::site::Site;
 
@@ -94,20 +95,28 @@ pub(crate) enum ConfigurationError {
 
 /// Loads the committed configuration; `None` without one.
 pub(crate) fn check(state: &ControlState) -> Option<Result<Running, ConfigurationError>> {
+    check_cached(state, &ConfigCache::default())
+}
+
+/// [`check`], which reuses the validation of the commit if `cache` has it.
+pub(crate) fn check_cached(
+    state: &ControlState,
+    cache: &ConfigCache,
+) -> Option<Result<Running, ConfigurationError>> {
     let record = state.config()?;
     let origin = format!("committed configuration {}", record.revision);
-    Some(
-        described(config::load(&record.text), origin)
-            .map(Arc::new)
-            .map(|valid| Running {
-                revision: record.revision,
-                record: Arc::new(record.clone()),
-                foundation: foundation(state),
-                committed: Arc::clone(&valid),
-                leases: dhcp::Leases::new(),
-                valid,
-            }),
-    )
+    let loaded = match cache.get(&record.text) {
+        Some(known) => Ok(Arc::clone(&known.valid)),
+        None => described(config::load(&record.text), origin).map(Arc::new),
+    };
+    Some(loaded.map(|valid| Running {
+        revision: record.revision,
+        record: Arc::new(record.clone()),
+        foundation: foundation(state),
+        committed: Arc::clone(&valid),
+        leases: dhcp::Leases::new(),
+        valid,
+    }))
 }
 
 /// The last survivor's foundation of the control group.

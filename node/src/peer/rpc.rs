@@ -33,6 +33,8 @@ pub(crate) enum Request {
     Journal(VersionVector),
     /// Changes of DHCP leases: `Option<`[`dhcp::Acknowledgement`]`>`.
     Leases(dhcp::Update),
+    /// Waits until this revision is applied: `bool`, false after a timeout.
+    Applied(types::Revision),
 }
 
 /// A versioned request or response.

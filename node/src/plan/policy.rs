@@ -12,7 +12,7 @@ use types::Protocol;
 use super::service_routes::Resolver;
 
 /// Everything that decides about first packets on `node`.
-pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> session::Policy {
+pub(crate) fn compile(authority: &Authority, router: &Router, node: &Node) -> session::Policy {
     let resolver = Resolver::new(authority, router, node);
     let services: Vec<_> = authority
         .services

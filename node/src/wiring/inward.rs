@@ -83,6 +83,7 @@ pub(super) fn start(
         local_services: start_local_services(parts, running.clone(), subsystem)?,
         site: parts.site.clone(),
         clock: parts.clock,
+        config_cache: parts.config_cache.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
@@ -222,6 +223,7 @@ fn start_reconciler(
     let copy = running::copy::keep(parts.data_directory.clone(), running.clone());
     subsystem.spawn("running.conf", copy);
     let follow = Reconciler {
+        cache: parts.config_cache.clone(),
         process: parts.process,
         grouping: parts.grouping.clone(),
         site: parts.site.clone(),

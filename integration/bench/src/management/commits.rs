@@ -1,6 +1,7 @@
 //! Measures how long the CLI takes to validate and commit a large configuration on both nodes.
 
 use std::fmt::Write as _;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -11,7 +12,7 @@ use crate::report::Case;
 use lab::cluster::{Cluster, Member};
 use lab::demo::Deployment;
 use lab::demo::testbed::Testbed;
-use lab::operator::CommitOutcome;
+use lab::operator::{CommitOutcome, Operator};
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::{PairWitness, Side, SiteOptions, files};
@@ -21,32 +22,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn measure(
     lines: u32,
+    services: u32,
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
 ) -> Result<Vec<Case>> {
-    progress.step("starting the witness and both nodes");
-    let options = SiteOptions {
-        advertisement_ms: 200,
-        ..SiteOptions::default()
-    };
-    let files = |member: Member, home: &std::path::Path| files::files(member, home, options);
-    let mut cluster = Cluster::prepare(
-        PairWitness::build()?,
-        sandbox.program(),
-        sandbox.directory(),
-        files,
-    )?;
-    for member in Member::ALL {
-        cluster.start(member)?;
-    }
-    let mut stage = Testbed {
-        cluster,
-        clock,
-        deployment: Deployment::DualNode,
-        takeovers: 0,
-    };
-    stage.wait_until_ready(progress)?;
+    let stage = start(sandbox, clock, progress)?;
     let operators = Side::BOTH.map(|side| stage.cluster.operator(side));
     let (site, file) = (
         stage.cluster.operator(Side::A).config()?,
@@ -77,6 +58,9 @@ pub(super) fn measure(
         }
         commits.push(since(begun));
     }
+    progress.step("one-line commits from the shell");
+    std::fs::write(&file, large(&site.text, services * 5, 0)?)?;
+    let edits = one_line_commits(&operators, &file, clock)?;
     Ok(vec![
         worst(
             &format!("{lines} lines checked by both nodes, worst of {ROUNDS}, ms"),
@@ -84,6 +68,11 @@ pub(super) fn measure(
             300.0,
         ),
         worst("committed and applied on both, ms", &commits, 1_000.0),
+        worst(
+            &format!("one line committed among {services} services, ms"),
+            &edits,
+            1_000.0,
+        ),
     ])
 }
 
@@ -107,4 +96,54 @@ fn large(site: &str, lines: u32, round: u32) -> Result<String> {
         )?;
     }
     Ok(text)
+}
+
+fn start(sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Testbed> {
+    progress.step("starting the witness and both nodes");
+    let options = SiteOptions {
+        advertisement_ms: 200,
+        ..SiteOptions::default()
+    };
+    let files = |member: Member, home: &Path| files::files(member, home, options);
+    let mut cluster = Cluster::prepare(
+        PairWitness::build()?,
+        sandbox.program(),
+        sandbox.directory(),
+        files,
+    )?;
+    for member in Member::ALL {
+        cluster.start(member)?;
+    }
+    let mut stage = Testbed {
+        cluster,
+        clock,
+        deployment: Deployment::DualNode,
+        takeovers: 0,
+    };
+    stage.wait_until_ready(progress)?;
+    Ok(stage)
+}
+
+/// Commits `file`, then times shells that change one line each, from their start until both nodes have applied it.
+fn one_line_commits(operators: &[Operator; 2], file: &Path, clock: Clock) -> Result<Vec<f64>> {
+    let [first, _] = operators;
+    let outcome = first.commit(file, first.config()?.revision)?;
+    let CommitOutcome::Committed { mut revision, .. } = outcome else {
+        bail!("the services were not committed: {outcome:?}")
+    };
+    let mut times_ms = Vec::new();
+    for (round, operator) in (0..ROUNDS).zip(operators.iter().cycle()) {
+        let line = format!("config authority service s0 address 198.51.100.{round}/32");
+        let begun = clock.now();
+        operator.shell(&[&line, "commit"])?;
+        times_ms.push((clock.now() - begun).as_secs_f64() * 1e3);
+        revision += 1;
+        for node in operators {
+            ensure!(
+                node.config()?.revision == revision,
+                "a node does not run revision {revision}"
+            );
+        }
+    }
+    Ok(times_ms)
 }

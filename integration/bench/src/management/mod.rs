@@ -32,6 +32,9 @@ pub struct ManagementArgs {
     /// Lines of the configuration.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(..=60_000))]
     pub lines: u32,
+    /// Services of the configuration that gets one-line commits.
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(..=12_000))]
+    pub services: u32,
     /// Series of the history, all kept for 180 days.
     #[arg(long, value_name = "N", default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     pub series: u32,
@@ -54,7 +57,7 @@ pub fn run(args: &ManagementArgs) -> ExitCode {
 fn measure(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let mut cases = commits::measure(args.lines, sandbox, clock, &progress)?;
+    let mut cases = commits::measure(args.lines, args.services, sandbox, clock, &progress)?;
     let folder = args
         .disk
         .join(format!("tandem-history-{}", clock.unix_millis()));

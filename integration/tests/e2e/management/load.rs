@@ -301,13 +301,13 @@ pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
             ],
         )
     };
-    preview("internet6")?.did("Sessions: 0 of ")?;
+    ensure!(!preview("internet6")?.text.contains("Sessions:"));
     let narrower = [
         "config authority service few address 203.0.113.0/24",
         "config authority service few access-policy lan permission deny",
         "validate",
     ];
-    shell(&pair, active, &narrower)?.did("may match few afterwards")?;
+    shell(&pair, active, &narrower)?.did("will end, because policy")?;
     let busy = preview("internet")?;
     ensure!(
         ["Sessions: 5", "Sessions: 6"]

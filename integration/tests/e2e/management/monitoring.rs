@@ -19,10 +19,7 @@ pub(crate) const DETAIL: &str = "show system utilization session-processors deta
 pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
     let typed: Vec<_> = include_str!("seed.txt").lines().collect();
-    shell(&pair, active, &typed)?.is(
-        0,
-        &["Configuration 2 is committed", "MiB of each node's disk"],
-    )?;
+    shell(&pair, active, &typed)?.is(0, &["Configuration 2 is committed"])?;
     pair.both_run_the_same()?;
     let other = active.other();
     shell(&pair, other, &["show metrics retention"])?.is(

@@ -4,19 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::ha::Reason;
+use config::Valid;
 use config::secrets::HIDDEN;
-use config::{Candidate, Valid};
 use ops::{ApiError, Commit};
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
-use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState, Remark, Trial};
+use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, Remark, Trial};
 use types::Revision;
 
+use super::applied::{allowance, await_both, await_revision};
 use super::impact::commit_impact;
 use super::proposal::Proposal;
+use super::session_impact::ending_sessions;
 use crate::api::Api;
 use crate::api::error::api_error;
 use crate::api::request::upgrade;
+use crate::configuration::cache::Validated;
 use crate::configuration::{devices, restart, running};
 use crate::peer::rpc::Request;
 use crate::plan;
@@ -26,8 +29,6 @@ use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::trace_agreement;
 
-/// What is agreed on is applied here some milliseconds later; longer than this, something is wrong.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// For the other node to check a configuration.
 const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -46,8 +47,8 @@ pub(crate) async fn commit_config(
         await_revision(&ctx.view, base).await;
     }
     let (known, by) = (ctx.view.cluster.control.state(), author.clone());
-    let proposal = Arc::new(run_blocking(move || Proposal::of(commit, &by, known)).await?);
-    upgrade::check_settings(&ctx.view.cluster.control, proposal.tree()).await?;
+    let cache = ctx.view.config_cache.clone();
+    let proposal = Arc::new(run_blocking(move || Proposal::of(commit, &by, known, cache)).await?);
     let reply = examine(ctx, &proposal).await?;
     if reply.outcome == "stale" || proposal.commit.dry_run {
         return Ok(reply);
@@ -69,10 +70,9 @@ pub(crate) async fn commit_config(
         Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
             outcome: "committed".to_owned(),
             revision: revision.0,
-            in_force: await_running(&ctx.view, revision).await,
             cut_off: unreachable_peer(&ctx.view),
             confirm_by_unix_ms,
-            ..reply
+            ..await_both(ctx, revision, reply).await
         }),
         Ok(ControlOutcome::ConfigStale { current, .. }) => {
             let known = await_revision(&ctx.view, current).await;
@@ -92,25 +92,23 @@ pub(crate) async fn commit_config(
     }
 }
 
-/// All that both nodes can say of `proposal`. Each of the three parts reads a whole configuration, so they go side by side.
+/// All that both nodes can say of `proposal`. They validate it concurrently.
 async fn examine(ctx: &Api, proposal: &Arc<Proposal>) -> Result<CommitConfigReply, ApiError> {
-    let (owned, [checked, compared]) = (ctx.clone(), [proposal; 2].map(Arc::clone));
-    let (effects, reply, unchecked) = tokio::join!(
+    let (view, shared) = (ctx.view.clone(), Arc::clone(proposal));
+    let (local, unchecked) = tokio::join!(
         run_blocking(move || {
-            let valid = check_tree(&owned.view, checked.tree(), &checked.text)?;
-            Ok((
-                commit_impact(&owned.view, &valid),
-                restart_reasons(&owned.view, &valid),
-            ))
-        }),
-        run_blocking(move || if compared.is_stale() {
-            Ok(compared.stale(&compared.known))
-        } else {
-            compared.preview()
+            let checked = check_config(&view, &shared.text)?;
+            let reply = if shared.is_stale() {
+                Ok(shared.stale(&shared.known))
+            } else {
+                shared.preview()
+            };
+            Ok((commit_impact(&view, &checked.valid), checked, reply))
         }),
         validate_on_peer(ctx, proposal),
     );
-    let (impact, after_restart) = effects?;
+    let (mut impact, checked, reply) = local?;
+    upgrade::check_settings(&ctx.view.cluster.control, &checked.tree).await?;
     if let Some(reason) = quorum_error(&ctx.view).filter(|_| !proposal.commit.dry_run) {
         return Err(ApiError::Refused { reason });
     }
@@ -118,9 +116,10 @@ async fn examine(ctx: &Api, proposal: &Arc<Proposal>) -> Result<CommitConfigRepl
     if proposal.is_stale() {
         return Ok(reply);
     }
+    impact.extend(ending_sessions(&ctx.view, &checked.valid).await);
     Ok(CommitConfigReply {
         impact,
-        after_restart,
+        after_restart: restart_reasons(&ctx.view, &checked.valid),
         unchecked: unchecked?,
         ..reply
     })
@@ -184,7 +183,7 @@ async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<Strin
         .peer
         .call(
             Request::Objections(proposal.text.clone()),
-            PEER_CHECK_TIMEOUT,
+            PEER_CHECK_TIMEOUT + allowance(&proposal.text),
         )
         .await
     {
@@ -201,28 +200,20 @@ async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<Strin
 }
 
 /// The operator's own check has said all this already; another caller's has not.
-pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Valid, ApiError> {
-    check_tree(ctx, &config::parse(text).unwrap_or_default(), text)
-}
-
-/// The same for `text` that was read as `tree`, which is empty if that could not be done.
-fn check_tree(ctx: &NodeView, tree: &Candidate, text: &str) -> Result<Valid, ApiError> {
+pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<Validated>, ApiError> {
     let refused = |reason| ApiError::Refused { reason };
-    let valid = tree
-        .validate()
-        .or_else(|_| config::check(text))
-        .map_err(|problems| {
-            let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-            refused(format!(
-                "the configuration is not valid:\n{}",
-                list.join("\n")
-            ))
-        })?;
-    has_devices_of(ctx, &valid)?;
+    let checked = ctx.config_cache.check(text).map_err(|problems| {
+        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
+        refused(format!(
+            "the configuration is not valid:\n{}",
+            list.join("\n")
+        ))
+    })?;
+    has_devices_of(ctx, &checked.valid)?;
     // A node that is not in it could not run it.
     for member in ctx.cluster.control.status().members {
         if member.kind == MemberKind::Node {
-            let located = plan::locate(&valid, &ctx.site.router, member.name.as_str());
+            let located = plan::locate(&checked.valid, &ctx.site.router, member.name.as_str());
             located.map_err(|error| match error {
                 NotConfigured::Node { router, node } => refused(format!(
                     "cluster member {node} is missing from router {router}: to remove the node, run 'tandem cluster \
@@ -232,7 +223,7 @@ fn check_tree(ctx: &NodeView, tree: &Candidate, text: &str) -> Result<Valid, Api
             })?;
         }
     }
-    Ok(valid)
+    Ok(checked)
 }
 
 /// Refuses what would put an interface out of service. One that is so already is no reason to refuse the rest.
@@ -241,7 +232,7 @@ fn has_devices_of(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
     if obstacles.is_empty() {
         return Ok(());
     }
-    let committed = running::check(&ctx.cluster.control.state());
+    let committed = running::check_cached(&ctx.cluster.control.state(), &ctx.config_cache);
     let committed = committed.and_then(Result::ok);
     let committed = committed.map(|committed| devices::obstacles(&committed.valid, &ctx.site));
     let mut known = devices::obstacles(&ctx.running.borrow().valid, &ctx.site);
@@ -268,29 +259,6 @@ fn unreachable_peer(ctx: &NodeView) -> Option<String> {
         .reasons
         .contains(&Reason::SessionsUnheard);
     is_mute.then(|| peer.name.to_string())
-}
-
-/// Whether this node has put `revision` in force, or a later one.
-async fn await_running(ctx: &NodeView, revision: Revision) -> bool {
-    let mut running = ctx.running.clone();
-    let _known = await_revision(ctx, revision).await;
-    // Others commit as well: what runs may soon be later than what is known now.
-    let control = &ctx.cluster.control;
-    let applied = running.wait_for(|running| running.has_come_to(revision, &control.state()));
-    matches!(
-        tokio::time::timeout(APPLY_TIMEOUT, applied).await,
-        Ok(Ok(_))
-    )
-}
-
-/// What this node knows to be agreed on, `revision` included if that comes in time.
-async fn await_revision(ctx: &NodeView, revision: Revision) -> Arc<ControlState> {
-    let mut agreed = ctx.cluster.control.watch();
-    let arrived = agreed.wait_for(|state| state.revision() >= revision);
-    // Late, there is less to tell. What has arrived is lent, and nobody may look again while it is: the next state
-    // would wait for both.
-    drop(tokio::time::timeout(APPLY_TIMEOUT, arrived).await);
-    ctx.cluster.control.state()
 }
 
 /// Why nothing can be based on what this node knows.

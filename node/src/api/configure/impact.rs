@@ -57,7 +57,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
     if (&old.monitoring.retention, &old.monitoring.profiles)
         != (&new.monitoring.retention, &new.monitoring.profiles)
     {
-        sentences.push(disk(ctx, old, new));
+        sentences.extend(disk(ctx, old, new));
     }
     let checks = |it: &Valid| {
         matches!(
@@ -108,11 +108,10 @@ fn sessions_disturbed(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) 
     services.extend(changed(routers.map(|it| it.service_routes.iter()), |it| {
         it.service.to_string()
     }));
-    if !services.is_empty() {
-        let theirs = sessions_of(Family::ByService, &services);
+    let theirs = sessions_of(Family::ByService, &services);
+    if theirs > 0 {
         sentences.push(format!(
-            "Sessions: {theirs} of {all} belong to {}. They are re-evaluated, and end if policy no longer allows \
-             them.",
+            "Sessions: {theirs} of {all} belong to {}, and are re-evaluated.",
             listed(&services)
         ));
     }
@@ -126,29 +125,12 @@ fn sessions_disturbed(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) 
             listed(&tenants)
         ));
     }
-    let mut takers = new_matches(both.map(|it| {
-        let services = it.authority().services.iter();
-        services.map(|it| (&it.name, (&it.addresses, &it.transports)))
-    }));
-    takers.extend(new_matches(both.map(|it| {
-        let tenants = it
-            .authority()
-            .tenants
-            .iter()
-            .filter(|it| !it.members.is_empty());
-        tenants.map(|it| (&it.name, &it.members))
-    })));
-    if !takers.is_empty() {
-        sentences.push(format!(
-            "Sessions: any of the {all} may match {} afterwards, and end as a result.",
-            listed(&takers)
-        ));
-    }
+
     sentences
 }
 
 /// The other node is taken to have as many series as this one.
-fn disk(ctx: &NodeView, old: &Router, new: &Router) -> String {
+fn disk(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
     let readings = all_readings(ctx);
     let [(before, _), (after, series)] = [old, new].map(|router| {
         let tiers: Vec<_> = readings
@@ -163,9 +145,9 @@ fn disk(ctx: &NodeView, old: &Router, new: &Router) -> String {
         });
         (each.sum::<u64>().div_ceil(1 << 20), tiers.len())
     });
-    format!(
+    (after != before || series > MAX_SERIES).then(|| format!(
         "Metrics: their history will take up to {after} MiB of each node's disk instead of {before} MiB, with this node's {series} series (of {MAX_SERIES} allowed)."
-    )
+    ))
 }
 
 /// The names under which the two have different things.
@@ -183,17 +165,6 @@ fn changed<T: PartialEq>(
         .filter(|name| old.get(*name) != new.get(*name))
         .cloned()
         .collect()
-}
-
-/// The names that claim something in the second of `both` and did not claim the same in the first.
-fn new_matches<'a, T: PartialEq>(
-    both: [impl Iterator<Item = (&'a Name, T)>; 2],
-) -> BTreeSet<String> {
-    let [old, new] = both.map(Iterator::collect::<BTreeMap<_, _>>);
-    let others = new
-        .iter()
-        .filter(|(name, claim)| old.get(*name) != Some(claim));
-    others.map(|(name, _)| name.to_string()).collect()
 }
 
 fn listed(names: &BTreeSet<String>) -> String {

@@ -1,6 +1,6 @@
 //! Resolves a commit request against the history into its full text, its changes and its conflicts.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::Candidate;
@@ -12,6 +12,7 @@ use raft_state::{Checksum, ControlState, Trial};
 use types::Revision;
 
 use super::history::{check_comment, check_trial, kept, told, tree};
+use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
 
 /// Most changes and conflicts in a reply.
@@ -29,7 +30,7 @@ pub(crate) struct Proposal {
     pub(crate) text: String,
     /// What was agreed on when it came.
     pub(crate) known: Arc<ControlState>,
-    tree: OnceLock<Candidate>,
+    cache: ConfigCache,
 }
 
 impl Proposal {
@@ -37,24 +38,13 @@ impl Proposal {
         mut commit: Commit,
         author: &str,
         agreed: Arc<ControlState>,
+        cache: ConfigCache,
     ) -> Result<Self, ApiError> {
         let known = &*agreed;
         check_comment(&commit.comment)?;
         check_time_on_trial(&commit, known)?;
         check_trial(known, author, commit.resources.is_some())?;
-        let needs_base = commit.text.contains(HIDDEN)
-            || !commit.edits.is_empty()
-            || commit.confirm_within.is_some();
-        if let Some(base) = commit
-            .base
-            .filter(|base| needs_base && *base > known.revision())
-        {
-            let reason = format!(
-                "this node does not know revision {}: try again, or commit on the other node",
-                base.0
-            );
-            return Err(ApiError::Refused { reason });
-        }
+        check_base(&commit, known)?;
         let (base, typed) = (
             commit.base.unwrap_or_else(|| known.revision()),
             std::mem::take(&mut commit.text),
@@ -83,7 +73,7 @@ impl Proposal {
             }
             record.text.clone()
         } else if !commit.edits.is_empty() {
-            edited(kept(known, base).and_then(tree)?, &commit.edits)?
+            edited(cached_tree(known, base, &cache)?, &commit.edits)?
         } else {
             // One whose base is forgotten will hear that it is stale, and not that it lacks secrets.
             let from = known.history().get(base).or(known.config());
@@ -92,9 +82,9 @@ impl Proposal {
         Ok(Self {
             commit,
             base,
-            text,
+            text: config::storable(text, known.cluster_version()),
             known: agreed,
-            tree: OnceLock::new(),
+            cache,
         })
     }
 
@@ -107,9 +97,8 @@ impl Proposal {
     /// What it changes of its base, if its author may change that.
     pub(crate) fn preview(&self) -> Result<CommitConfigReply, ApiError> {
         let known = &self.known;
-        let changes = kept(known, self.base)
-            .and_then(tree)
-            .map(|base| diff(&base, self.tree()));
+        let changes =
+            cached_tree(known, self.base, &self.cache).map(|base| diff(&base, &self.tree()));
         let changes = match &self.commit.resources {
             None => changes.unwrap_or_default(),
             Some(resources) => {
@@ -133,11 +122,11 @@ impl Proposal {
     /// What others have done since its base, and where that crosses it.
     pub(crate) fn stale(&self, known: &ControlState) -> CommitConfigReply {
         let trees =
-            [self.base, known.revision()].map(|revision| kept(known, revision).and_then(tree));
+            [self.base, known.revision()].map(|revision| cached_tree(known, revision, &self.cache));
         let (changes, conflicts) = match trees {
             [Ok(base), Ok(running)] => (
                 diff(&base, &running),
-                conflicts(&base, self.tree(), &running),
+                conflicts(&base, &self.tree(), &running),
             ),
             [Err(_), _] | [_, Err(_)] => Default::default(),
         };
@@ -166,10 +155,39 @@ impl Proposal {
         }
     }
 
-    /// Empty for a text that cannot be read.
-    pub(crate) fn tree(&self) -> &Candidate {
-        self.tree
-            .get_or_init(|| config::parse(&self.text).unwrap_or_default())
+    /// Empty for an invalid text.
+    fn tree(&self) -> Candidate {
+        self.cache
+            .check(&self.text)
+            .map(|it| it.tree.clone())
+            .unwrap_or_default()
+    }
+}
+
+fn cached_tree(
+    known: &ControlState,
+    revision: Revision,
+    cache: &ConfigCache,
+) -> Result<Candidate, ApiError> {
+    let record = kept(known, revision)?;
+    cache
+        .get(&record.text)
+        .map_or_else(|| tree(record), |it| Ok(it.tree.clone()))
+}
+
+/// Refuses a commit that needs the text of a base which this node has not received.
+fn check_base(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
+    let needs_base =
+        commit.text.contains(HIDDEN) || !commit.edits.is_empty() || commit.confirm_within.is_some();
+    match commit
+        .base
+        .filter(|base| needs_base && *base > known.revision())
+    {
+        Some(base) => Err(refused(&format!(
+            "this node does not know revision {}: try again, or commit on the other node",
+            base.0
+        ))),
+        None => Ok(()),
     }
 }
 

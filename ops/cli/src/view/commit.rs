@@ -45,6 +45,13 @@ impl View for CommitConfigReply {
                 lines,
                 "Active node {active} has not applied it: the members are partitioned. See 'tandem show ha'."
             );
+        } else if let Some(peer) = &self.peer {
+            let state = if self.peer_in_force == Some(true) {
+                "has applied it"
+            } else {
+                "has not confirmed that it runs it: see 'tandem show ha'"
+            };
+            let _infallible = writeln!(lines, "Node {peer} {state}.");
         }
         for what in &self.after_restart {
             let _infallible = writeln!(
