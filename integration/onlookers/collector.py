@@ -105,7 +105,7 @@ def one_trace(old, new, epoch, has_died=False):
     assert root.start_time_unix_nano <= ends["ha.detect"] <= ends["ha.decide"] <= ends["session.activate"] <= root.end_time_unix_nano
     said = {name.removeprefix("tandem.failover."): it for name, it in attributes(root).items()}
     assert (said["sessions.lost"], said["from"], said["to"]) == (0, old, new) and abs(said["tandem.clock.offset"]) < 1, said
-    assert said.get("outage_s") == ((ends["ha.first_packet"] - root.start_time_unix_nano) / 1e9 if "ha.first_packet" in ends else None), said
+    assert abs(said["outage_s"] - (0 if said["planned"] else root.end_time_unix_nano - root.start_time_unix_nano) / 1e9) < 1e-5, said
     linked = lambda: {(node, it.event_name) for node, it in got["logs"] if it.trace_id == root.trace_id}
     logs = {(new, "tandem.ha.failover.started"), (new, "tandem.ha.failover.completed"), (old, "tandem.ha.demoted")}
     until("its logs", lambda: linked() == logs | ({(old, "tandem.process.exited")} if has_died else set()))
@@ -400,8 +400,8 @@ def case_a_node_that_stops_soon_after_a_takeover_tells_all_of_it():
     lab.whole()
     told = {it.name: it for node, it in got["traces"] if node == new and attributes(it).get("tandem.ha.epoch") == epoch}
     assert attributes(told["ops.takeover"])["tandem.ws.sessions.adopted"] == 1
-    outage_ns = told["ha.first_packet"].end_time_unix_nano - told["ha.failover"].start_time_unix_nano
-    assert attributes(told["ha.failover"])["tandem.failover.outage_s"] == outage_ns / 1e9 > 0
+    outage_ns = told["ha.failover"].end_time_unix_nano - told["ha.failover"].start_time_unix_nano
+    assert "ha.first_packet" in told and abs(attributes(told["ha.failover"])["tandem.failover.outage_s"] - outage_ns / 1e9) < 1e-5
 
 
 def case_o21_o24_a_dead_collector_does_not_hold_up_the_end_and_has_seen_no_secret():

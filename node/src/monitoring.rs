@@ -8,6 +8,7 @@
 //!
 //! No task waits for a quorum, and only the writer waits for the disk. Forwarding waits for none of them.
 
+mod commits;
 mod conditions;
 mod journal;
 mod peer_losses;

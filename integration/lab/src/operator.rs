@@ -119,11 +119,11 @@ impl Operator {
     }
 
     /// Runs `lines` in one shell.
-pub fn shell(&self, lines: &[&str]) -> Result<(), ObserveError> {
-    self.order(["shell"].iter().chain(lines).map(OsStr::new))
-}
+    pub fn shell(&self, lines: &[&str]) -> Result<(), ObserveError> {
+        self.order(["shell"].iter().chain(lines).map(OsStr::new))
+    }
 
-/// `request ha switchover`; returns once another node has the role.
+    /// `request ha switchover`; returns once another node has the role.
     pub fn switch_over(&self) -> Result<(), ObserveError> {
         self.order(["request", "ha", "switchover"].map(OsStr::new))
     }

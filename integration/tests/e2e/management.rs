@@ -3,6 +3,7 @@
 mod commits;
 mod load;
 mod monitoring;
+mod reports;
 
 use anyhow::{Context as _, Result};
 use integration::Pair;
@@ -19,6 +20,10 @@ pub(crate) const CASES: &[Case] = &[
     case!(load::what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_in_it),
     case!(load::ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are).slow(),
     case!(monitoring::history_and_events_outlive_their_node_and_are_whole_when_it_is_back),
+    case!(reports::each_commit_names_both_nodes_and_has_one_event),
+    case!(reports::a_switchover_is_no_outage_and_both_nodes_show_it),
+    case!(reports::pasted_lines_are_accepted_and_their_impact_is_counted),
+    case!(reports::a_configuration_near_the_size_limit_can_be_edited).slow(),
     case!(commits::of_two_operators_one_wins_and_the_other_loses_nothing),
     case!(commits::what_is_not_confirmed_is_rolled_back_by_whichever_node_is_left),
     case!(commits::a_node_that_is_killed_among_200_commits_has_all_or_none_of_each).slow(),

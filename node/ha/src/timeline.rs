@@ -7,12 +7,15 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Instant};
 
 /// How many films are kept.
 const KEPT: usize = 32;
+/// A later first packet says only that the network was idle, and is not recorded.
+pub const FIRST_PACKET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why the active role moved to the other node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -91,6 +94,20 @@ pub struct Failover {
     pub sessions: u64,
 }
 
+impl Failover {
+    /// The time in which no node would have forwarded, whether or not there was traffic. `None` if no node was active before.
+    pub fn outage(&self) -> Option<Duration> {
+        if self.reason?.is_planned() {
+            // The old node forwards until this one has announced itself.
+            return Some(Duration::ZERO);
+        }
+        let restored = self
+            .announced
+            .map_or(self.programmed, |at| at.max(self.programmed));
+        Some(restored.saturating_since(self.last_heard.unwrap_or(self.detected)))
+    }
+}
+
 /// This node's exit from the active role.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Departure {
@@ -137,6 +154,7 @@ impl Timeline {
     /// The first packet under `epoch` went out at `at`.
     pub fn first_packet(&mut self, epoch: Epoch, at: Instant) {
         match self.films.iter_mut().find(|film| film.epoch == epoch) {
+            Some(film) if at.saturating_since(film.decided) > FIRST_PACKET_TIMEOUT => {}
             // Several processors report theirs; the earliest is the one that counts.
             Some(film) => {
                 film.first_packet = Some(film.first_packet.map_or(at, |known| known.min(at)));

@@ -10,6 +10,7 @@ use tokio::sync::{oneshot, watch};
 use types::Instant;
 
 use super::Monitor;
+use super::commits::Commits;
 use super::peer_losses::Losses;
 use super::state_changes::States;
 use crate::peer::rpc::ENTRIES;
@@ -30,6 +31,7 @@ struct JournalTask<'a> {
     is_changed: bool,
     evaluator: AlarmEvaluator,
     states: States,
+    commits: Commits,
     losses: Losses,
     peer_heard_at: Instant,
     /// Notes that found no room, as far as that is in the journal.
@@ -56,6 +58,7 @@ pub(crate) async fn run(
         journal,
         is_changed: false,
         states: States::default(),
+        commits: Commits::default(),
         losses: Losses::default(),
         peer_heard_at: now,
         lost: 0,
@@ -69,6 +72,7 @@ pub(crate) async fn run(
         .into(),
     );
     let (mut census, mut waiting) = (ctx.view.census.clone(), Vec::new());
+    let mut running = ctx.view.running.clone();
     loop {
         task.publish(board);
         waiting
@@ -83,6 +87,7 @@ pub(crate) async fn run(
                 }
                 waiting.extend(batch.into_iter().filter_map(|post| task.take(post)));
             }
+            Ok(()) = running.changed() => task.record_commits(),
             news = census.changed() => match news {
                 Ok(()) => task.look(board),
                 Err(_) => return,
@@ -123,7 +128,14 @@ impl JournalTask<'_> {
         }
     }
 
+    fn record_commits(&mut self) {
+        for (unix_ms, note) in self.commits.due(&self.ctx.view, &self.journal) {
+            self.write_at(unix_ms, note.into());
+        }
+    }
+
     fn look(&mut self, board: &watch::Sender<JournalSnapshot>) {
+        self.record_commits();
         let now = self.ctx.view.clock.now();
         let losses = self
             .losses
@@ -170,11 +182,14 @@ impl JournalTask<'_> {
     }
 
     fn write(&mut self, fact: Fact) {
+        self.write_at(self.ctx.view.clock.unix_millis(), fact);
+    }
+
+    fn write_at(&mut self, unix_ms: u64, fact: Fact) {
         self.audited += u64::from(matches!(&fact, Fact::Noted(note) if note.topic == Topic::Audit));
         let peer = self.ctx.view.site.peer();
         let lane = SequenceParity::of(&self.author.node, peer.as_ref().map(|it| it.name.as_str()));
-        self.journal
-            .write(&self.author, lane, self.ctx.view.clock.unix_millis(), fact);
+        self.journal.write(&self.author, lane, unix_ms, fact);
         self.is_changed = true;
     }
 

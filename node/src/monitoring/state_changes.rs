@@ -86,12 +86,7 @@ fn of_pair(ctx: &NodeView) -> Vec<(Seen, Change)> {
 }
 
 fn others(ctx: &NodeView) -> Vec<Seen> {
-    let record = ctx.running.borrow().record.clone();
-    let committed = format!(
-        "revision {} by {} is running",
-        record.revision.0, record.author
-    );
-    let mut all = vec![(Topic::Config, "configuration".to_owned(), committed)];
+    let mut all = Vec::new();
     let routing = answer_routing(ctx);
     for it in routing.protocols {
         all.push((Topic::Routing, it.name, format!("is {}", it.state)));

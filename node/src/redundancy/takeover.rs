@@ -126,11 +126,16 @@ impl Takeover {
             return;
         }
         self.role.send_replace(Some(epoch));
+        let reason = format::reason(&transition);
+        // In a switchover, the peer's last message is its resignation.
+        let resigned = reason
+            .filter(|it| it.is_planned())
+            .map(|_| transition.detected_at);
         let film = Failover {
             epoch,
             cause,
-            reason: format::reason(&transition),
-            last_heard: transition.last_heard_at,
+            reason,
+            last_heard: resigned.or(transition.last_heard_at),
             detected: transition.detected_at,
             decided: transition.decided_at,
             programmed: transition.gate_at.unwrap_or(transition.decided_at),

@@ -80,6 +80,7 @@ pub(crate) fn event_row(
         topic: it.topic.as_str().to_owned(),
         severity: it.severity.as_str().to_owned(),
         by: it.by.clone(),
+        revision: it.revision(),
         message: it.message.clone(),
         change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
         source: key.map(|key| alarm_source(ctx, key)),

@@ -14,7 +14,7 @@ use super::quorum::advice_without_quorum;
 use super::redundancy::interfaces_of;
 use super::{NodeView, links};
 use crate::health::Verdict;
-use crate::process::format::millis;
+use crate::process::format::{micros, millis};
 use crate::roles::switchover::Role;
 
 /// Longer than between two looks at this node.
@@ -129,7 +129,12 @@ fn peer_status(ctx: &NodeView, statuses: &[Arc<GroupStatus>], verdict: &Verdict)
     let facts = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
     let report = facts.and_then(|peer| peer.report.as_ref());
     let report = report.filter(|it| heard.is_some() && it.active.is_some() == active.is_some());
-    let standby = report.filter(|it| it.active.is_none());
+    let committed = ctx.cluster.control.state();
+    let takeovers = committed
+        .role_changes()
+        .iter()
+        .filter(|it| it.node == peer.id && it.takeover.is_some());
+    let last_takeover_unix_ms = takeovers.map(|it| it.at_unix_ms).max();
     Some(HaPeer {
         name: peer.name.to_string(),
         role: report
@@ -137,7 +142,11 @@ fn peer_status(ctx: &NodeView, statuses: &[Arc<GroupStatus>], verdict: &Verdict)
             .or_else(|| heard.map(|peer| peer.state.to_string())),
         config_revision: report.map(|it| it.revision.0),
         session_lag_ms: report.map(|it| millis(it.lag)),
-        ready: standby.map(|it| it.role == NodeRole::StandbyReady),
+        ready: report.map(|it| match it.active {
+            Some(_) => it.holds_everything && it.interfaces_down.is_empty(),
+            None => it.role == NodeRole::StandbyReady,
+        }),
+        last_takeover_unix_ms,
         epoch: epoch.map(|epoch| epoch.to_string()),
         last_heard_ms: heard_ago.map(millis),
     })
@@ -190,6 +199,7 @@ fn failover_row(ctx: &NodeView, film: &Failover, group: Option<String>) -> proto
         announced_unix_ns: film.announced.map(|at| ctx.unix_string(at)),
         first_packet_unix_ns: film.first_packet.map(|at| ctx.unix_string(at)),
         sessions: film.sessions,
+        outage_us: film.outage().map(micros),
         group,
     }
 }

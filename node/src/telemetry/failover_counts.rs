@@ -61,6 +61,11 @@ impl Counted {
                 let mut done = before.get(&key).copied().unwrap_or_else(|| {
                     ctx.tally.add(&FAILOVERS, &named(reason), 1.0);
                     sessions("adopted", film.sessions);
+                    ctx.tally.time(
+                        &OUTAGE,
+                        &[(CAUSE, reason.as_str())],
+                        film.outage().unwrap_or_default(),
+                    );
                     Done::default()
                 });
                 let mut records = state
@@ -70,7 +75,7 @@ impl Counted {
                 if !done.phases
                     && let Some((taken, phases)) = records.find_map(|it| Some((it, it.takeover?)))
                 {
-                    time(ctx, taken, phases, reason);
+                    time(ctx, taken, phases);
                     done.phases = true;
                 }
                 if !done.losses
@@ -96,21 +101,14 @@ const fn named(reason: Reason) -> [(&'static str, &'static str); 2] {
     ]
 }
 
-fn time(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases, reason: Reason) {
+fn time(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases) {
     let parts = parts(taken, phases).into_iter();
     let parts: Vec<_> = parts
         .filter_map(|(_, phase, time)| Some((phase, time?)))
         .collect();
-    let all = whole(parts.iter().map(|(_, time)| time));
+    let all = whole(taken, phases);
     let length = |time: &Range<u64>| Duration::from_nanos(time.end.saturating_sub(time.start));
-    for (phase, time) in parts.iter().chain([&("total", all.clone())]) {
+    for (phase, time) in parts.iter().chain([&("total", all)]) {
         ctx.tally.time(&FAILOVER, &[(PHASE, phase)], length(time));
-        if *phase == "forwarding" {
-            ctx.tally.time(
-                &OUTAGE,
-                &[(CAUSE, reason.as_str())],
-                length(&(all.start..time.end)),
-            );
-        }
     }
 }

@@ -8,7 +8,6 @@ use telemetry::{ExportPriority, Record, Span, TraceId};
 use types::alarm::Severity;
 
 use super::Telemetry;
-use crate::process::format::exact;
 
 const STATE: &str = "tandem.vrrp.state";
 pub(super) const PHASE: &str = "tandem.failover.phase";
@@ -63,7 +62,7 @@ impl FailoverTrace<'_> {
             })
         };
         let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
-        let Range { start: begun, end } = whole(spans.iter().map(|it| &it.time));
+        let Range { start: begun, end } = whole(taken, phases);
         spans.push(transition);
         self.ctx.view.exporter.spans(spans, ExportPriority::Failure);
         let body = format!(
@@ -81,11 +80,7 @@ impl FailoverTrace<'_> {
     /// The root, which is told after its phases: it has what came of them.
     pub(super) fn ended(&self, phases: TakeoverPhases) {
         let (taken, site) = (self.taken, &self.ctx.view.site);
-        let parts @ [.., (_, _, first_packet)] = &parts(taken, phases);
-        let time = whole(parts.iter().filter_map(|(_, _, time)| time.as_ref()));
-        let outage_ns = first_packet
-            .as_ref()
-            .map(|it| it.end.saturating_sub(time.start));
+        let time = whole(taken, phases);
         let lost = self
             .aftermath()
             .map(|it| it.lost.not_replicated + it.lost.no_room + it.lost.port_collision);
@@ -94,10 +89,7 @@ impl FailoverTrace<'_> {
             .after(self.before.map(|it| self.trace(it)))
             .with_known("tandem.failover.from", from.as_deref())
             .with("tandem.failover.to", site.node.as_str())
-            .with_known(
-                "tandem.failover.outage_s",
-                outage_ns.map(|ns| exact(ns) / 1e9),
-            )
+            .with_known("tandem.failover.outage_s", self.outage_s())
             .with("tandem.failover.sessions.kept", phases.sessions)
             .with_known("tandem.failover.sessions.lost", lost);
         let root = explained(
@@ -108,6 +100,16 @@ impl FailoverTrace<'_> {
             .view
             .exporter
             .spans(vec![root], ExportPriority::Failure);
+    }
+
+    fn outage_s(&self) -> Option<f64> {
+        let mut groups = self.ctx.view.roles.iter().zip(&self.ctx.view.timelines);
+        let timeline = groups
+            .find(|(role, _)| role.name == self.taken.group)?
+            .1
+            .borrow();
+        let failover = timeline.films().find(|it| it.epoch == self.taken.epoch)?;
+        Some(failover.outage()?.as_secs_f64())
     }
 
     pub(super) fn aftermath(&self) -> Option<&FailoverImpact> {
@@ -259,10 +261,15 @@ fn explained(span: Span, (reason, sentence): (Option<Reason>, &str)) -> Span {
     }
 }
 
-/// From the first beginning to the last end.
-pub(super) fn whole<'a>(times: impl Iterator<Item = &'a Range<u64>>) -> Range<u64> {
+/// The whole takeover, without the wait for a first packet.
+pub(super) fn whole(taken: &RoleChange, phases: TakeoverPhases) -> Range<u64> {
+    let [steps @ .., _] = parts(taken, phases);
     let both = |all: Range<u64>, it: Range<u64>| all.start.min(it.start)..all.end.max(it.end);
-    times.cloned().reduce(both).unwrap_or_default()
+    steps
+        .into_iter()
+        .filter_map(|(_, _, time)| time)
+        .reduce(both)
+        .unwrap_or_default()
 }
 
 /// The spans of a takeover, each with its phase and, if it has come to that, its time.

@@ -10,6 +10,7 @@
 
 mod catalog;
 mod change;
+mod commit;
 mod evaluator;
 mod journal;
 mod shelving;

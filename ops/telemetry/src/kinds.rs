@@ -51,7 +51,7 @@ kinds! {
     FAILOVERS: "tandem.ha.failovers", Counter, "{failover}", "Takeovers of an active role from the peer.";
     FAILOVER: "tandem.ha.failover.duration", Histogram, "s", "The phases of this node's takeovers.";
     FAILOVER_SESSIONS: "tandem.ha.failover.sessions", Counter, "{session}", "Sessions preserved and lost in failovers.";
-    OUTAGE: "tandem.ha.outage.duration", Histogram, "s", "Time from the peer's last message to the first packet forwarded by this node.";
+    OUTAGE: "tandem.ha.outage.duration", Histogram, "s", "Time from the peer's last message until this node announced itself; 0 for a planned switchover.";
     RAFT_ROLE: "tandem.raft.role", UpDown, "{state}", "1 for this node's role in a Raft group, 0 for the other one.";
     RAFT_PROPOSALS: "tandem.raft.proposals", Counter, "{proposal}", "Raft proposals of this node, committed or failed.";
     RAFT_COMMIT: "tandem.raft.commit.duration", Histogram, "s", "Commit latency of this node's Raft proposals.";

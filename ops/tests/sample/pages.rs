@@ -98,6 +98,7 @@ pub(super) fn ha() -> HaReply {
             programmed_unix_ns: at(30_151),
             announced_unix_ns: Some(at(30_400)),
             first_packet_unix_ns: None,
+            outage_us: Some(30_400),
             sessions: 200,
         }],
         verdict: "unprotected".to_owned(),

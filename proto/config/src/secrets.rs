@@ -75,7 +75,7 @@ pub fn hide(text: &str) -> String {
             return None;
         }
         let words = split(line).ok()?;
-        let [(leaf, _), (value, _)] = words.last_chunk()?;
+        let [(leaf, _), (value, _)] = words.last_chunk::<2>()?;
         (is_secret(leaf) && values.contains(value)).then(|| HIDDEN.to_owned())
     });
     let lines = live.split_inclusive('\n');

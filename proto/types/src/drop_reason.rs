@@ -58,7 +58,7 @@ drop_reasons! {
     UnsupportedExtension "unsupported-extension" "An IPv6 extension header that a router must not pass, or a source route.",
     NoService "no-service" "No service covers the destination address, protocol and port.",
     AccessDenied "access-denied" "The service's access policy does not admit the tenant.",
-    NoRoute "no-route" "The service has no usable service-route and the FIB has no route.",
+    NoRoute "no-route" "The service has no usable service-route, or its FIB lookup fails.",
     TtlExceeded "ttl-exceeded" "The TTL or hop limit expired; an ICMP error was sent.",
     TooBig "too-big" "Larger than the egress MTU and must not be fragmented; an ICMP error was sent.",
     MidFlowTcp "mid-flow-tcp" "A TCP segment other than a SYN matches no session.",

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ha::timeline::FIRST_PACKET_TIMEOUT;
 use ha::{Departure, Failover, Timeline};
 use raft::Control;
 use raft_state::{ControlCommand, RoleChange, RoleChanges, TakeoverPhases};
@@ -12,8 +13,6 @@ use types::{Instant, Name, NodeId};
 
 use crate::process::format::micros;
 
-/// For the first packet to come: with it the record of a takeover is whole.
-const FIRST_PACKET_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two looks at whether all is on record: a lineage that lost takes its records with it.
 const INTERVAL: Duration = Duration::from_secs(5);
 

@@ -5,7 +5,7 @@ use core::fmt::Write as _;
 use proto::ops::{FailedCheck, Failover, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders};
 
 use crate::args::Rows;
-use crate::render::{Table, UNKNOWN, elapsed_ns, moment, or_unknown, size, span};
+use crate::render::{Table, UNKNOWN, elapsed_ns, micros, moment, or_unknown, size, span};
 use crate::view::{View, ViewOptions};
 
 impl View for HaReply {
@@ -22,7 +22,7 @@ impl View for HaReply {
             text.push_str("\nRedundancy groups\n");
             text.push_str(&groups(&self.groups));
         }
-        text.push_str("\nSessions\n");
+        text.extend(["\nSessions", replication_state(self), "\n"]);
         text.push_str(&sessions(self));
         if let Some(storage) = &self.storage {
             text.push_str("\nStorage\n");
@@ -109,7 +109,7 @@ fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
         or_unknown(peer.config_revision),
         or_unknown(peer.session_lag_ms.map(span)),
         peer.last_heard_ms.map_or_else(|| "never".to_owned(), span),
-        UNKNOWN.to_owned(),
+        or_unknown(peer.last_takeover_unix_ms.map(moment)),
         or_unknown(peer.ready.map(|ready| if ready { "yes" } else { "no" })),
     ]
 }
@@ -139,6 +139,31 @@ fn groups(groups: &[HaGroup]) -> String {
     };
     let titles = ["Group", "Active on", "Epoch", "Interfaces"];
     Table::with_rows(titles, groups.iter().map(row)).render(Rows::All)
+}
+
+/// Under traffic the checksums often differ, so only the health checks can tell whether that is a fault.
+fn replication_state(reply: &HaReply) -> &'static str {
+    let is_relevant = |it: &FailedCheck| {
+        [
+            "roles",
+            "quorum",
+            "groups",
+            "peer",
+            "standby",
+            "replication",
+            "refusals",
+            "drift",
+        ]
+        .contains(&it.name.as_str())
+    };
+    match &reply.sessions_agreed_checksum {
+        None => "",
+        Some(committed) if *committed == reply.sessions_checksum => ": in sync",
+        Some(_) if reply.checks.iter().any(is_relevant) => {
+            ": the tables differ; see the checks above"
+        }
+        Some(_) => ": in sync, except for changes in transit",
+    }
 }
 
 fn sessions(reply: &HaReply) -> String {
@@ -205,6 +230,7 @@ fn failovers(films: &[Failover], rows: Rows) -> String {
             },
             or_unknown(wall_time(&film.decided_unix_ns)),
             film.cause.clone(),
+            or_unknown(film.outage_us.map(micros)),
             since(&film.detected_unix_ns),
             since(&film.decided_unix_ns),
             since(&film.programmed_unix_ns),
@@ -217,6 +243,7 @@ fn failovers(films: &[Failover], rows: Rows) -> String {
         "Epoch",
         "Time",
         "Cause",
+        "Outage",
         "Detected",
         "Decided",
         "Programmed",
