@@ -56,7 +56,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("dhcp", &["types", "wire", "config", "runtime"]),
     ("ops", &["types", "proto", "runtime", "recovery"]),
-    ("telemetry", &["types"]),
+    ("telemetry", &["types", "runtime"]),
     ("client", &[]),
     ("archive", &["types", "metrics", "alarms"]),
     ("cli", &["types", "proto", "config", "access", "import"]),

@@ -28,6 +28,7 @@ use proto::ops::{
     SessionsReply, Stat, SwitchoverReply, VersionReply, VrrpReply,
 };
 use runtime::Outlet;
+use tracing::Instrument as _;
 use types::stat::Family;
 
 use crate::peer::rpc::PeerClient;
@@ -54,7 +55,7 @@ use crate::status::threads::answer_processors;
 use crate::status::vrrp::answer_vrrp;
 use crate::telemetry::Telemetry;
 use crate::telemetry::measures::services::count_commit;
-use crate::telemetry::spans::trace_commit;
+use crate::telemetry::spans::{commit_span, record_commit};
 use configure::commit::{answer_config, commit_config};
 use request::candidates::drop_candidates;
 use request::drill::run_drill;
@@ -172,12 +173,14 @@ impl ops::Node for Api {
     fn commit(&self, commit: Commit, by: String) -> Answer<'_, CommitConfigReply> {
         Box::pin(async move {
             let begun = self.view.clock.now();
-            let reply = commit_config(self, commit, by.clone()).await?;
+            let span = commit_span(&commit, &by);
+            let reply = commit_config(self, commit, by)
+                .instrument(span.clone())
+                .await;
+            record_commit(&span, reply.as_ref().ok());
+            let reply = reply?;
             let (outcome, took) = (reply.outcome.as_str(), self.view.clock.now() - begun);
             count_commit(&self.telemetry, outcome, took);
-            if outcome == "committed" {
-                trace_commit(&self.telemetry, types::Revision(reply.revision), &by, took);
-            }
             Ok(reply)
         })
     }

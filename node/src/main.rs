@@ -40,21 +40,16 @@ mod telemetry;
 mod wiring;
 mod witness;
 
-use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::CommandFactory as _;
-use tracing_subscriber::EnvFilter;
 
 use crate::bootstrap::node_toml::read_bootstrap;
 use crate::process::client::client;
 use args::{Arguments, Command};
-
-/// Log lines that are worth reading while nothing is wrong; `TANDEM_LOG` overrides it.
-const DEFAULT_LOG: &str = "info,openraft=off,h2=off,hyper=off,tonic=off,tower=off,sled=warn";
 
 /// For what the kernel was asked when the process ended.
 const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -103,13 +98,7 @@ enum Kind {
 }
 
 fn process(file: &Path, kind: Kind) -> ExitCode {
-    let filter =
-        EnvFilter::try_from_env("TANDEM_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_LOG));
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr)
-        .init();
+    crate::telemetry::subscriber::install(matches!(kind, Kind::Node));
     if matches!(kind, Kind::Node)
         && let Err(refusal) = runtime::resident::stay_in_memory()
     {

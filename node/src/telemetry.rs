@@ -9,25 +9,26 @@ mod failover_trace;
 mod logs;
 pub(crate) mod measures;
 mod moved_sessions;
+mod settings;
 pub(crate) mod spans;
+pub(crate) mod subscriber;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use recovery::Cursor;
 use runtime::Subsystem;
-use telemetry::{ExportPriority, MetricValue, Resource, Span};
+use telemetry::{MetricValue, Resource};
 use tokio::sync::watch;
 use types::Instant;
 
-use crate::plan;
 use crate::process::format::exact;
 use crate::records::news;
 use crate::status::NodeView;
 use crate::status::readings::all_readings;
 use measures::all_measures;
 use moved_sessions::MovedSessions;
-use spans::{commit_trace, trace_setups};
+use spans::{trace_apply, trace_setups};
 
 /// Between two looks at what has happened.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +56,7 @@ impl Telemetry {
     }
 }
 
-/// Exports whenever the configuration names a collector.
+/// Exports whenever the configuration or the environment names a collector.
 pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
     let (ctx, mut shutdown) = (ctx.clone(), subsystem.shutdown());
     subsystem.spawn("export", async move {
@@ -67,48 +68,34 @@ pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
             counted: failover_counts::Counted::new(&ctx),
         };
         measures::expect_rare(&ctx);
-        let now = || ctx.view.clock.now();
         // Cancel safe: what is taken from the queue goes back into it.
         tokio::select! {
-            () = ctx.view.exporter.run(now) => {}
+            () = ctx.view.exporter.run(ctx.view.clock) => {}
             () = follow_configuration(&ctx) => {}
             () = measures::follow_machine(&ctx) => {}
             () = task.run() => {}
             () = shutdown.requested() => {}
         }
         task.tell(true);
-        let _or_lost = tokio::time::timeout(FLUSH_TIMEOUT, ctx.view.exporter.flush(now)).await;
+        let _or_lost =
+            tokio::time::timeout(FLUSH_TIMEOUT, ctx.view.exporter.flush(ctx.view.clock)).await;
         shutdown.requested().await;
     });
 }
 
-/// Aims the exporter, and traces each revision that comes into force.
+/// Configures the exporter, and traces each applied revision.
 async fn follow_configuration(ctx: &Telemetry) {
     let (mut running, mut last) = (ctx.view.running.clone(), None);
     loop {
         let record = running.borrow_and_update().record.clone();
-        let collector = ctx
-            .view
-            .valid()
-            .router(&ctx.view.site.router)
-            .and_then(plan::management::collector);
         ctx.view
             .exporter
-            .aim(collector.map(|collector| (collector, otel_resource(&ctx.view))));
+            .configure(settings::collectors(&ctx.view), otel_resource(&ctx.view));
         if last
             .replace(record.revision)
             .is_some_and(|last| last != record.revision)
         {
-            let time = record.at_unix_ms.saturating_mul(1_000_000)..unix_nanos(&ctx.view);
-            ctx.view.exporter.spans(
-                vec![Span::child(
-                    commit_trace(&ctx.view, record.revision),
-                    &ctx.view.site.node,
-                    "config.apply",
-                    time,
-                )],
-                ExportPriority::Rare,
-            );
+            trace_apply(&ctx.view, &record);
         }
         if running.changed().await.is_err() {
             return;
@@ -152,8 +139,8 @@ impl ExportTask<'_> {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             self.tell(false);
-            let step = configured_collector(&ctx.view)
-                .map(|it| ctx.view.clock.unix_millis() / 1_000 / it.interval.as_secs().max(1));
+            let step = settings::metrics_interval(&ctx.view)
+                .map(|it| ctx.view.clock.unix_millis() / 1_000 / it.as_secs().max(1));
             if step.is_some_and(|step| std::mem::replace(&mut sampled, step) != step) {
                 ctx.view.exporter.figures(
                     &metric_values(&ctx.view),
@@ -170,7 +157,7 @@ impl ExportTask<'_> {
         // Prometheus is no collector.
         self.counted.look(ctx);
         self.alarms.look(ctx);
-        if configured_collector(&ctx.view).is_none() {
+        if !ctx.view.exporter.is_enabled() {
             return;
         }
         self.failovers.tell(ctx, is_last);
@@ -200,10 +187,6 @@ fn architecture() -> &'static str {
     }
 }
 
-fn configured_collector(ctx: &NodeView) -> Option<config::valid::Collector> {
-    ctx.valid().router(&ctx.site.router)?.collector.clone()
-}
-
 /// Who this node is to a monitoring system.
 pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
     let (cluster, router, node) = (ctx.cluster.id(), &ctx.site.router, &ctx.site.node);
@@ -225,10 +208,11 @@ pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
         ("tandem.router.name", router),
         ("tandem.node.name", node),
     ]
-    .map(|(name, value)| (name, value.to_owned()));
+    .map(|(name, value)| (name.to_owned(), value.to_owned()));
     Resource {
         attributes: attributes
             .into_iter()
+            .chain(settings::resource_attributes(ctx))
             .filter(|(_, it)| !it.is_empty())
             .collect(),
         started_unix_ns: ctx.clock.unix_nanos(Instant::START),

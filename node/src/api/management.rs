@@ -25,7 +25,6 @@ use crate::peer::rpc::Request;
 use crate::process::format::refused;
 use crate::records::RateClass;
 use crate::status::alarms::{answer_alarms, answer_events};
-use crate::telemetry::spans::trace_command;
 
 /// For the other node's answer: longer than its longest order takes, and shorter than a client waits.
 const RELAY: Duration = Duration::from_millis(29_500);
@@ -72,10 +71,6 @@ impl ManagementPort for Api {
             severity: failure.map_or(Severity::Info, |_| Severity::Minor),
             ..Note::new(Topic::Audit, &message)
         });
-    }
-
-    fn commanded(&self, method: &str, status: u8, took: std::time::Duration) {
-        trace_command(&self.telemetry, method, status, took);
     }
 
     fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply> {

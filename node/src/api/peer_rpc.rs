@@ -5,6 +5,7 @@ use futures::StreamExt as _;
 use ops::NodeSlot;
 use raft::PeerRequest;
 use raft_state::Versioned;
+use tracing::Instrument as _;
 
 use super::Api;
 use super::configure::applied::await_running;
@@ -24,16 +25,19 @@ pub(crate) async fn serve_peer(ctx: &Api, place: &NodeSlot) {
     let questions = rpc.listen();
     let questions =
         futures::stream::unfold(questions, async |mut all| Some((all.next().await?, all)));
-    let answer = async |PeerRequest { question, answer }| {
-        if let Some(bytes) = handle_request(ctx, &question, place).await {
-            let _gone = answer.send(bytes.into());
+    let answer = async |call: PeerRequest| {
+        let Ok(Envelope(request)) = Envelope::<Request>::decode(&call.question) else {
+            return;
+        };
+        let span = call.trace.child(|| request.span("server"));
+        if let Some(bytes) = handle_request(ctx, request, place).instrument(span).await {
+            let _gone = call.answer.send(bytes.into());
         }
     };
     questions.for_each_concurrent(AT_ONCE, answer).await;
 }
 
-async fn handle_request(ctx: &Api, question: &[u8], place: &NodeSlot) -> Option<Vec<u8>> {
-    let Envelope(question) = Envelope::decode(question).ok()?;
+async fn handle_request(ctx: &Api, question: Request, place: &NodeSlot) -> Option<Vec<u8>> {
     let beyond = |known| {
         ctx.view
             .records

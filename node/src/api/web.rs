@@ -24,7 +24,7 @@ use crate::peer::rpc::Request;
 use crate::process::format::refused;
 use crate::records::{LOGGING_IN, RECOVERING, RateClass};
 use crate::telemetry::measures::all_measures;
-use crate::telemetry::spans::{trace_call, trace_recovery};
+use crate::telemetry::spans::{time_call, trace_recovery};
 use crate::telemetry::{metric_values, otel_resource};
 
 /// For how long a login is good: a shift.
@@ -162,7 +162,7 @@ impl WebPort for Api {
     }
 
     fn served(&self, call: Served<'_>) {
-        trace_call(&self.telemetry, call);
+        time_call(&self.telemetry, call);
     }
 
     fn recovered(&self, attempt: &Attempt) {

@@ -8,8 +8,10 @@ use ops::Relayed;
 use raft::Cluster;
 use raft::seam::Failure;
 use raft_state::Versioned;
+use runtime::trace::TARGET;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tracing::{Instrument as _, Span};
 
 use crate::process::site::Site;
 
@@ -35,6 +37,19 @@ pub(crate) enum Request {
     Leases(dhcp::Update),
     /// Waits until this revision is applied: `bool`, false after a timeout.
     Applied(types::Revision),
+}
+
+impl Request {
+    /// The span of one `side` of the call, `client` or `server`. Periodic requests have none.
+    pub(crate) fn span(&self, side: &str) -> Span {
+        if matches!(self, Self::Relay(_)) {
+            tracing::info_span!(target: TARGET, "peer.relay", otel.kind = side)
+        } else if matches!(self, Self::Objections(_)) {
+            tracing::info_span!(target: TARGET, "peer.validate", otel.kind = side)
+        } else {
+            Span::none()
+        }
+    }
 }
 
 /// A versioned request or response.
@@ -75,6 +90,7 @@ impl PeerClient {
         question: Request,
         timeout: Duration,
     ) -> Result<T, Failure> {
+        let span = question.span("client");
         let peer = self
             .site
             .peer()
@@ -84,7 +100,10 @@ impl PeerClient {
         else {
             return Err(Failure::Unsent("the peer is unreachable".to_owned()));
         };
-        let answer = counsel.ask(peer.id, question.into(), timeout).await?;
+        let answer = counsel
+            .ask(peer.id, question.into(), timeout)
+            .instrument(span)
+            .await?;
         let Envelope(answer) =
             Envelope::decode(&answer).map_err(|error| Failure::Broken(error.to_string()))?;
         Ok(answer)

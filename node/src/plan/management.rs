@@ -7,7 +7,7 @@ use config::valid::{Api, Authority, Graph, OtlpProtocol, Router};
 use ops::web::Settings;
 use proto::ops::{Report, ReportGraph};
 use recovery::{BufferLimits, Limits, Replication, Site};
-use telemetry::Collector;
+use telemetry::{Endpoint, Options, Protocol, Signal};
 
 /// The API over HTTPS of `node`, beside its `peer`; `None` if that has no api-address.
 pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<Settings> {
@@ -67,13 +67,33 @@ fn limits(api: &Api) -> Limits {
     }
 }
 
-/// Where telemetry goes, if anywhere.
-pub(crate) fn collector(router: &Router) -> Option<Collector> {
-    router.collector.as_ref().map(|it| Collector {
-        endpoint: it.endpoint.clone(),
-        is_grpc: it.protocol == OtlpProtocol::Grpc,
-        ca_file: it.ca_file.clone(),
-    })
+/// The configured options for exporting `signal`.
+pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) -> Options {
+    let mut options = Options {
+        is_enabled: match signal {
+            Signal::Traces => collector.traces,
+            Signal::Logs => collector.logs,
+            Signal::Metrics => collector.metrics,
+        },
+        endpoint: Some(Endpoint::Base(collector.endpoint.clone())),
+        protocol: collector.protocol.map(|it| match it {
+            OtlpProtocol::Http => Protocol::HttpBinary,
+            OtlpProtocol::Grpc => Protocol::Grpc,
+        }),
+        gzip: collector
+            .compression
+            .map(|it| it == valid::OtlpCompression::Gzip),
+        timeout: collector.timeout,
+        ca_file: collector.ca_file.clone(),
+        certificate_file: collector.certificate_file.clone(),
+        key_file: collector.key_file.clone(),
+        ..Options::default()
+    };
+    for (name, secret) in &collector.headers {
+        // Validation has refused the headers that this would.
+        options.add_header(name, &secret.0);
+    }
+    options
 }
 
 /// The web page's saved reports.

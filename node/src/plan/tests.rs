@@ -242,7 +242,12 @@ fn those_who_look_in_get_what_is_configured_for_them() {
         assert_eq!(api.prometheus, has_prometheus);
         assert_eq!(api.origins.last().unwrap(), "https://noc.example");
         assert_eq!(
-            management::collector(router).unwrap().ca_file,
+            management::collector_options(
+                router.collector.as_ref().unwrap(),
+                ::telemetry::Signal::Logs
+            )
+            .ca_file
+            .unwrap(),
             "/etc/noc.pem"
         );
         let reports = management::reports(valid.authority());

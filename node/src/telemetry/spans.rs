@@ -5,63 +5,64 @@ use std::time::Duration;
 
 use forwarding::stats::sessions::{Sample, SessionStats};
 use ops::web::Served;
+use proto::ops::CommitConfigReply;
+use raft_state::ConfigRecord;
 use recovery::Attempt;
+use runtime::trace::{TARGET, TraceContext};
 use telemetry::kinds::{RECOVERIES, RECOVERY, REPLAYED, REQUEST};
 use telemetry::{ExportPriority, Span, TraceId};
-use types::{Instant, Revision};
+use tracing::field::Empty;
 
 use super::{Telemetry, measures, unix_nanos};
 use crate::process::format::exact;
 use crate::status::NodeView;
 
-/// A call that takes longer is always traced.
-const SLOW: Duration = Duration::from_secs(1);
-
-/// A commit that has made `revision` and has taken so long. Each node adds when it has come into force there.
-pub(crate) fn trace_commit(ctx: &Telemetry, revision: Revision, by: &str, took: Duration) {
-    let span = Span::root(
-        commit_trace(&ctx.view, revision),
-        "config.commit",
-        until_now(&ctx.view, took),
-    );
-    ctx.view.exporter.spans(
-        vec![
-            span.with("tandem.config.revision", revision.0)
-                .with("user.name", by),
-        ],
-        ExportPriority::Rare,
-    );
-}
-
-/// The commit that has made `revision` was `examined`, and is agreed on now.
-pub(crate) fn trace_agreement(ctx: &Telemetry, revision: Revision, examined: Range<Instant>) {
-    let [checking, agreeing] =
-        [examined.start, examined.end].map(|it| until_now(&ctx.view, ctx.view.clock.now() - it));
-    let stages = [
-        ("config.validate", checking.start..agreeing.start),
-        ("config.replicate", agreeing),
-    ];
-    let span = |(name, time)| {
-        Span::child(
-            commit_trace(&ctx.view, revision),
-            &ctx.view.site.node,
-            name,
-            time,
-        )
-    };
-    ctx.view
-        .exporter
-        .spans(stages.map(span).into(), ExportPriority::Rare);
-}
-
-/// One in ten of the calls by the socket, and each that fails or is slow.
-pub(crate) fn trace_command(ctx: &Telemetry, method: &str, status: u8, took: Duration) {
-    let mut span = served_span(&ctx.view, "cli.command", took).with("rpc.method", method);
-    span.is_error = status != 0;
-    if span.is_chosen() || span.is_error || took > SLOW {
-        let span = span.with("rpc.grpc.status_code", u64::from(status));
-        ctx.view.exporter.spans(vec![span], ExportPriority::Common);
+/// The span of a commit. A dry run has none.
+pub(crate) fn commit_span(commit: &ops::Commit, author: &str) -> tracing::Span {
+    if commit.dry_run {
+        return tracing::Span::none();
     }
+    tracing::info_span!(
+        target: TARGET,
+        "config.commit",
+        user.name = author,
+        tandem.config.revision = Empty,
+        outcome = Empty,
+        otel.status_code = Empty,
+    )
+}
+
+/// Records the outcome of a commit. The error text is omitted, because it may quote the configuration.
+pub(crate) fn record_commit(span: &tracing::Span, reply: Option<&CommitConfigReply>) {
+    span.record("outcome", reply.map_or("failed", |it| it.outcome.as_str()));
+    match reply.filter(|it| it.outcome == "committed") {
+        // An unsigned field would be exported as text.
+        Some(reply) => span.record("tandem.config.revision", reply.revision.cast_signed()),
+        None => span.record("otel.status_code", "error"),
+    };
+}
+
+pub(crate) fn validate_span() -> tracing::Span {
+    tracing::info_span!(target: TARGET, "config.validate")
+}
+
+/// The span of the entered commit's proposals. Its context tells each node the parent for [`trace_apply`].
+pub(crate) fn replicate_span() -> tracing::Span {
+    let mut context = TraceContext::current().unwrap_or_default();
+    context.commit.clone_from(&context.parent);
+    context.child(|| tracing::info_span!(target: TARGET, "config.replicate"))
+}
+
+/// Exports the time from the proposal of `record` until now, when this node runs it.
+pub(super) fn trace_apply(view: &NodeView, record: &ConfigRecord) {
+    // A node of an older release sends no context, and derives the same ID.
+    let fallback = TraceId::derive(&["commit", view.cluster.id(), &record.revision.0.to_string()]);
+    let time = record.at_unix_ms.saturating_mul(1_000_000)..unix_nanos(view);
+    let mut span = Span::child(fallback, &view.site.node, "config.apply", time);
+    if let Some(context) = view.cluster.control.commit_trace(record) {
+        span.follow(&context.commit);
+    }
+    view.exporter.spans(vec![span], ExportPriority::Rare);
 }
 
 /// What the session processors have set aside since the last look.
@@ -91,34 +92,14 @@ pub(super) fn trace_setups(ctx: &Telemetry) {
     }
 }
 
-/// Each call with a good key is timed. One in ten is traced, and each that fails, is slow, or is sampled by its caller.
-pub(crate) fn trace_call(ctx: &Telemetry, call: Served<'_>) {
+/// Adds an authenticated REST call to the duration histogram.
+pub(crate) fn time_call(ctx: &Telemetry, call: Served<'_>) {
     let attributes = [
         ("http.request.method", call.method),
         ("http.route", call.route),
         ("http.response.status_code", &call.status.to_string()),
     ];
     ctx.tally.time(&REQUEST, &attributes, call.took);
-    let mut span = served_span(
-        &ctx.view,
-        &format!("{} {}", call.method, call.route),
-        call.took,
-    );
-    let is_sampled = call
-        .traceparent
-        .and_then(|header| span.follow(header))
-        .unwrap_or_else(|| span.is_chosen());
-    span.is_error = call.status >= 500;
-    if is_sampled || call.status >= 400 || call.took > SLOW {
-        let span = span
-            .with("http.request.method", call.method)
-            .with("http.route", call.route)
-            .with("url.scheme", "https");
-        ctx.view.exporter.spans(
-            vec![span.with("http.response.status_code", u64::from(call.status))],
-            ExportPriority::Common,
-        );
-    }
 }
 
 /// Each is timed. Each that has moved a session here is traced, and one in ten of the others.
@@ -154,10 +135,6 @@ fn served_span(ctx: &NodeView, name: &str, took: Duration) -> Span {
     );
     span.is_server = true;
     span
-}
-
-pub(super) fn commit_trace(ctx: &NodeView, revision: Revision) -> TraceId {
-    TraceId::derive(&["commit", ctx.cluster.id(), &revision.0.to_string()])
 }
 
 fn until_now(ctx: &NodeView, took: Duration) -> Range<u64> {

@@ -100,7 +100,7 @@ pub(super) fn start(
         records: parts.records.reader(),
         dhcp,
         web: ops::web::Web::default(),
-        exporter: telemetry::Exporter::default(),
+        exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
     Ok(start_api(parts, view, routing_orders, subsystem))
 }

@@ -23,8 +23,6 @@ pub trait ManagementPort: Send + Sync {
     fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
         self.audit(by, what, failure);
     }
-    /// A call of `method` that has come by the socket is over, with this status of gRPC. Never waits.
-    fn commanded(&self, _method: &str, _status: u8, _took: Duration) {}
     /// Has the other `node` answer `call`.
     fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply>;
     /// The commits that are kept.

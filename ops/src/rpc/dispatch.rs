@@ -5,6 +5,7 @@ use proto::badge::CallMetadata;
 use proto::ops::management_server::ManagementServer;
 use proto::ops::members_server::MembersServer;
 use proto::ops::operator_server::OperatorServer;
+use runtime::trace::{TARGET, TraceContext};
 use tonic::body::Body;
 use tonic::codegen::Bytes;
 use tonic::codegen::http::{Request, Response};
@@ -13,6 +14,8 @@ use tonic::service::Routes;
 use tonic::transport::server::UdsConnectInfo;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
+use tracing::Instrument as _;
+use tracing::field::Empty;
 use types::access::Caller;
 
 use super::error;
@@ -45,19 +48,36 @@ async fn admit(place: &NodeSlot, request: Request<Body>) -> Result<Response<Body
     let badge = CallMetadata::of(&MetadataMap::from_headers(request.headers().clone()));
     let caller = port.admit(uid, badge.credentials).await;
     let caller = caller.map_err(|error| error::status(&error))?;
-    let (method, stopwatch) = (method(&request), runtime::Clock::start());
+    let span = command_span(&request);
     let response = follow(place, caller, badge.node, request)
+        .instrument(span.clone())
         .await
         .unwrap_or_else(Status::into_http);
     let outcome = Status::from_header_map(response.headers()).map_or(Code::Ok, |it| it.code());
-    // A caller may name anything.
-    let method: String = method.chars().take(64).collect();
-    port.commanded(
-        &method,
-        outcome as u8,
-        stopwatch.now() - types::Instant::START,
-    );
+    span.record("rpc.grpc.status_code", i32::from(outcome));
+    if outcome != Code::Ok {
+        span.record("otel.status_code", "error");
+    }
     Ok(response)
+}
+
+fn command_span(request: &Request<Body>) -> tracing::Span {
+    // The caller chooses the name.
+    let method: String = method(request).chars().take(64).collect();
+    let traceparent = request
+        .headers()
+        .get("traceparent")
+        .and_then(|it| it.to_str().ok());
+    TraceContext::from_header(traceparent).child(|| {
+        tracing::info_span!(
+            target: TARGET,
+            "cli.command",
+            otel.kind = "server",
+            otel.status_code = Empty,
+            rpc.method = method,
+            rpc.grpc.status_code = Empty,
+        )
+    })
 }
 
 /// Answers the call of somebody who was let in, if they may make it: here, or at `node`.

@@ -66,6 +66,4 @@ pub struct Served<'a> {
     pub status: u16,
     /// Until that was made.
     pub took: Duration,
-    /// The caller's header of that name (W3C Trace Context).
-    pub traceparent: Option<&'a str>,
 }

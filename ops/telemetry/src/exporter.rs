@@ -1,63 +1,123 @@
-//! The OTLP exporter: many producers enqueue telemetry and one task sends it.
+//! The OTLP exporter: many producers enqueue telemetry, and each signal has one sender.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
+use opentelemetry_sdk::trace::SpanData;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use runtime::Clock;
+use tokio::sync::{Notify, watch};
 use types::{Durations, Instant};
 
-use crate::kinds;
-use crate::queue::{ITEMS, Queue, QueuedRequest};
-use crate::transport::Outcome;
+use crate::queue::{ITEMS, Queue, QueuedRequest, REQUEST};
+use crate::response::Outcome;
 use crate::{
-    Collector, Counts, ExportPriority, Measure, MetricValue, Record, Resource, Signal, Span,
+    Collector, Collectors, Counts, ExportPriority, Measure, MetricValue, Record, Resource, Signal,
+    Span, kinds, otlp,
 };
 
-/// For more to come that can go in the same request.
+/// How long a request waits to fill.
 const BATCH_DELAY: Duration = Duration::from_millis(500);
-/// After a failure, at first and at last.
-const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(15);
+/// The longest delay that a collector can ask for.
+const MAX_THROTTLE: Duration = Duration::from_mins(5);
+/// Between two log lines about one signal.
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
+/// Session records that share one copy of the resource, and are dropped together.
+const RECORDS_PER_PIECE: usize = 128;
 
-/// Exports telemetry. Discards it until a [collector is set](Exporter::aim). Clones share state.
+/// Exports telemetry. Discards it until a [collector is set](Exporter::configure). Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Exporter(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
-    news: Notify,
+    collectors: watch::Sender<Collectors>,
+    pushed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    aim: Option<Arc<(Collector, Resource)>>,
+    resource: Arc<Resource>,
     queue: Queue,
-    trouble: Option<String>,
+    /// Why each signal is being retried.
+    retrying: BTreeMap<Signal, String>,
+    /// Why the last answered request was rejected.
+    rejection: Option<String>,
+    logged_at: BTreeMap<Signal, Instant>,
     requests: Durations,
 }
 
 impl Exporter {
-    /// From now on all goes to this collector, in this name. Without one, what waits is dropped.
-    pub fn aim(&self, aim: Option<(Collector, Resource)>) {
+    /// Sets the destinations and the resource. Drops the queued data of signals without a collector.
+    pub fn configure(&self, collectors: Collectors, resource: Resource) {
         let mut state = self.0.state.lock();
-        if aim.is_none() {
-            state.queue.shed(0);
-            state.trouble = None;
+        state.resource = Arc::new(resource);
+        if *self.0.collectors.borrow() == collectors {
+            return;
         }
-        state.aim = aim.map(Arc::new);
+        for signal in Signal::ALL
+            .into_iter()
+            .filter(|it| !collectors.contains_key(it))
+        {
+            state.queue.clear(signal);
+        }
+        state.retrying.clear();
+        state.logged_at.clear();
+        state.rejection = None;
+        self.0.collectors.send_replace(collectors);
+    }
+
+    /// Whether `signal` has a collector.
+    pub fn exports(&self, signal: Signal) -> bool {
+        self.0.collectors.borrow().contains_key(&signal)
+    }
+
+    /// Whether any signal has a collector.
+    pub fn is_enabled(&self) -> bool {
+        !self.0.collectors.borrow().is_empty()
     }
 
     /// Queues `spans`.
-    pub fn spans(&self, spans: Vec<Span>, worth: ExportPriority) {
-        self.push(Signal::Traces, worth, |resource| {
-            (spans.len(), resource.spans(spans))
+    pub fn spans(&self, spans: Vec<Span>, priority: ExportPriority) {
+        self.push(Signal::Traces, priority, |resource| {
+            (
+                spans.len(),
+                resource.spans(spans.into_iter().map(otlp::span).collect()),
+            )
+        });
+    }
+
+    pub(crate) fn live_span(&self, span: SpanData, priority: ExportPriority) {
+        self.push(Signal::Traces, priority, |resource| {
+            (1, resource.spans(vec![span.into()]))
         });
     }
 
     /// Queues `record`.
-    pub fn record(&self, record: Record, worth: ExportPriority) {
-        self.push(Signal::Logs, worth, |resource| (1, resource.record(record)));
+    pub fn record(&self, record: Record, priority: ExportPriority) {
+        self.push(Signal::Logs, priority, |resource| {
+            (1, resource.records(std::iter::once(record)))
+        });
+    }
+
+    /// Queues session records, which are sent last and dropped first.
+    pub fn session_records(&self, records: Vec<Record>) {
+        let mut records = records.into_iter();
+        for _ in 0..records.len().div_ceil(RECORDS_PER_PIECE) {
+            let piece = records.by_ref().take(RECORDS_PER_PIECE);
+            self.push(Signal::Logs, ExportPriority::Bulk, |resource| {
+                (piece.len(), resource.records(piece))
+            });
+        }
+    }
+
+    /// How many session records were dropped from the queue or rejected by the collector.
+    pub fn lost_session_records(&self) -> u64 {
+        self.0.state.lock().queue.lost_bulk
     }
 
     /// Queues `figures` and `measures`, as of that nanosecond of Unix time.
@@ -97,101 +157,186 @@ impl Exporter {
         all
     }
 
-    /// What was wrong with the last request, if anything.
+    /// Why the export is failing, if it is.
     pub fn trouble(&self) -> Option<String> {
-        self.0.state.lock().trouble.clone()
+        let state = self.0.state.lock();
+        state
+            .retrying
+            .values()
+            .next()
+            .or(state.rejection.as_ref())
+            .cloned()
     }
 
-    /// Sends for ever, and times its requests by `now`. Cancel safe.
-    pub async fn run(&self, now: impl Fn() -> Instant) {
-        let mut rest = BACK_OFF.0;
+    /// Sends queued data forever. Cancel safe.
+    pub async fn run(&self, clock: Clock) {
+        let mut collectors = self.0.collectors.subscribe();
         loop {
-            self.0.news.notified().await;
-            tokio::time::sleep(BATCH_DELAY).await;
-            while let Err(wanted) = self.flush(&now).await {
-                tokio::time::sleep(wanted.unwrap_or(rest).clamp(BACK_OFF.0, 4 * BACK_OFF.1)).await;
-                rest = (rest * 2).min(BACK_OFF.1);
+            let [traces, logs, metrics] =
+                Signal::ALL.map(|it| Box::pin(self.run_signal(it, clock)));
+            // Cancel safe: an unanswered request returns to the queue. New settings end any backoff.
+            tokio::select! {
+                biased;
+                _ = collectors.changed() => {}
+                _ = async { tokio::join!(traces, logs, metrics) } => {}
             }
-            rest = BACK_OFF.0;
         }
     }
 
-    /// Sends until nothing waits, or a request fails: then with when the collector wants the next. Cancel safe.
-    pub async fn flush(&self, now: impl Fn() -> Instant) -> Result<(), Option<Duration>> {
+    /// Sends all queued data, without retries. Cancel safe.
+    pub async fn flush(&self, clock: Clock) {
+        let [traces, logs, metrics] = Signal::ALL.map(|signal| {
+            Box::pin(async move {
+                while self.counts(signal).queued > 0 && self.send(signal, clock).await.is_ok() {}
+            })
+        });
+        tokio::join!(traces, logs, metrics);
+    }
+
+    async fn run_signal(&self, signal: Signal, clock: Clock) {
         loop {
-            let (aim, pieces) = {
-                let mut state = self.0.state.lock();
-                (state.aim.clone(), state.queue.take())
-            };
-            let mut taken = InFlight(self, pieces);
-            let (Some(aim), Some(signal)) = (aim, taken.1.first().map(|it| it.signal)) else {
-                return Ok(());
-            };
-            let begun = now();
-            let outcome = aim
-                .0
-                .send(
-                    signal,
-                    taken
-                        .1
-                        .iter()
-                        .map(|it| it.bytes.as_slice())
-                        .collect::<Vec<_>>()
-                        .concat(),
-                )
-                .await;
-            let items: u64 = taken.1.iter().map(|it| it.items).sum();
-            let mut state = self.0.state.lock();
-            state.requests.add(now() - begun);
-            let (rejected, trouble) = match outcome {
-                Outcome::Taken(rejected) => (rejected.min(items), None),
-                Outcome::Refused(why) => (items, Some(why)),
-                Outcome::Failed(why, wanted) => {
-                    state.queue.counts(signal).failures += 1;
-                    state.trouble = Some(why).filter(|_| state.aim.is_some());
-                    return Err(wanted);
-                }
-            };
-            taken.1.clear();
-            state.trouble = trouble.filter(|_| state.aim.is_some());
-            let counts = state.queue.counts(signal);
-            counts.in_flight -= items;
-            (counts.exported, counts.rejected) = (
-                counts.exported + items - rejected,
-                counts.rejected + rejected,
-            );
+            self.await_queued(signal, 1).await;
+            let _full = tokio::time::timeout(BATCH_DELAY, self.await_queued(signal, REQUEST)).await;
+            // A request holds data of one priority.
+            for _ in 0..ExportPriority::COUNT {
+                self.send_with_retries(signal, clock).await;
+            }
         }
+    }
+
+    async fn send_with_retries(&self, signal: Signal, clock: Clock) {
+        let mut backoff = MIN_BACKOFF;
+        while let Err(throttle) = self.send(signal, clock).await {
+            let jittered = backoff.mul_f64(rand::random_range(0.5..1.0));
+            tokio::time::sleep(throttle.unwrap_or_default().min(MAX_THROTTLE) + jittered).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
+        }
+    }
+
+    async fn await_queued(&self, signal: Signal, bytes: usize) {
+        loop {
+            let pushed = self.0.pushed.notified();
+            if self.counts(signal).queue_bytes >= bytes {
+                return;
+            }
+            pushed.await;
+        }
+    }
+
+    /// Sends one request. Fails if it must be retried, with the delay that the collector asks for.
+    async fn send(&self, signal: Signal, clock: Clock) -> Result<(), Option<Duration>> {
+        let pieces = self.0.state.lock().queue.take(signal);
+        let mut request = InFlight {
+            exporter: self,
+            signal,
+            pieces,
+        };
+        let collector = self.0.collectors.borrow().get(&signal).cloned();
+        let Some(collector) = collector.filter(|_| !request.pieces.is_empty()) else {
+            self.0.state.lock().retrying.remove(&signal);
+            return Ok(());
+        };
+        let body = request
+            .pieces
+            .iter()
+            .map(|it| it.bytes.as_slice())
+            .collect::<Vec<_>>()
+            .concat();
+        let begun = clock.now();
+        let outcome = collector
+            .send(
+                body,
+                UNIX_EPOCH + Duration::from_millis(clock.unix_millis()),
+            )
+            .await;
+        let message = self.log(signal, &collector, &outcome, clock.now());
+        let items: u64 = request.pieces.iter().map(|it| it.items).sum();
+        let mut state = self.0.state.lock();
+        state.requests.add(clock.now() - begun);
+        let (rejected, rejection) = match outcome {
+            Outcome::Accepted(rejected, _) => (rejected.min(items), None),
+            Outcome::Rejected(_) => (items, Some(message)),
+            Outcome::Retry(_, throttle) => {
+                state.queue.counts(signal).failures += 1;
+                state.retrying.insert(signal, message);
+                return Err(throttle);
+            }
+        };
+        state.rejection = rejection;
+        state.retrying.remove(&signal);
+        if request
+            .pieces
+            .iter()
+            .all(|it| it.priority == ExportPriority::Bulk)
+        {
+            state.queue.lost_bulk += rejected;
+        }
+        request.pieces.clear();
+        let counts = state.queue.counts(signal);
+        counts.in_flight -= items;
+        counts.exported += items - rejected;
+        counts.rejected += rejected;
+        Ok(())
+    }
+
+    /// Logs the message of `outcome` at a limited rate, and returns it.
+    fn log(
+        &self,
+        signal: Signal,
+        collector: &Collector,
+        outcome: &Outcome,
+        now: Instant,
+    ) -> String {
+        let (summary, message) = match outcome {
+            Outcome::Accepted(0, message) => ("the OTLP collector sent a warning", message),
+            Outcome::Accepted(_, message) | Outcome::Rejected(message) => {
+                ("the OTLP collector rejected data", message)
+            }
+            Outcome::Retry(message, _) => ("OTLP export failed; retrying", message),
+        };
+        let reason = collector.sanitize(message);
+        let last = self.0.state.lock().logged_at.get(&signal).copied();
+        if !reason.is_empty() && last.is_none_or(|at| now - at >= LOG_INTERVAL) {
+            self.0.state.lock().logged_at.insert(signal, now);
+            tracing::warn!(signal = signal.as_str(), %reason, "{summary}");
+        }
+        reason
     }
 
     fn push(
         &self,
         signal: Signal,
-        worth: ExportPriority,
+        priority: ExportPriority,
         encode: impl FnOnce(&Resource) -> (usize, Vec<u8>),
     ) {
-        let Some(aim) = self.0.state.lock().aim.clone() else {
+        if !self.exports(signal) {
             return;
-        };
-        let (items, bytes) = encode(&aim.1);
+        }
+        let resource = Arc::clone(&self.0.state.lock().resource);
+        let (items, bytes) = encode(&resource);
         self.0.state.lock().queue.push(QueuedRequest {
             signal,
-            worth,
+            priority,
             items: items as u64,
             bytes,
         });
-        self.0.news.notify_one();
+        self.0.pushed.notify_waiters();
     }
 }
 
-/// Requests in flight. They return to the queue unless delivered.
-struct InFlight<'a>(&'a Exporter, Vec<QueuedRequest>);
+/// A request in flight. Its pieces return to the queue unless it is answered.
+struct InFlight<'a> {
+    exporter: &'a Exporter,
+    signal: Signal,
+    pieces: Vec<QueuedRequest>,
+}
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.0.state.lock();
-        state.queue.put_back(std::mem::take(&mut self.1));
-        if state.aim.is_none() {
-            state.queue.shed(0);
+        let mut state = self.exporter.0.state.lock();
+        state.queue.put_back(std::mem::take(&mut self.pieces));
+        if !self.exporter.exports(self.signal) {
+            state.queue.clear(self.signal);
         }
     }
 }

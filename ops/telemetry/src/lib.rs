@@ -3,26 +3,36 @@
 //! ```text
 //! metrics ─► names ─┬─► prometheus ─► text for /metrics
 //! measures ───┘     └─► otlp ─┐
-//! spans, records ─────► otlp ─┴─► queue (bounded) ─► exporter ─► transport (HTTP, gRPC) ─► collector
+//! spans, records ─────► otlp ─┼─► queue (bounded) ─► exporter ─► transport (HTTP, gRPC) ─► collector
+//! tracing ─► live ────► otlp ─┘
 //! ```
-//! Producers encode their data and enqueue it without blocking. The crate encodes OTLP directly, without the
-//! OpenTelemetry SDK.
+//! Producers encode their data and enqueue it without waiting for the collector.
 
+mod environment;
 mod exporter;
 pub mod kinds;
+mod live;
 mod measure;
 mod names;
+mod options;
 mod otlp;
 mod prometheus;
+mod propagation;
 mod queue;
+mod response;
+mod tls;
 mod trace;
 mod transport;
 
+pub use environment::Environment;
 pub use exporter::Exporter;
+pub use live::layer;
 pub use measure::{Buckets, Measure, Tally, Value};
 pub use names::{Instrument, MetricValue, Shape};
+pub use opentelemetry_otlp::Protocol;
+pub use options::{Collector, Collectors, Endpoint, Options};
 pub use otlp::{Attribute, Record, Resource, instance_id};
 pub use prometheus::exposition;
+pub use propagation::PROPAGATOR;
 pub use queue::{Counts, ExportPriority, Signal};
 pub use trace::{Span, TraceId};
-pub use transport::Collector;

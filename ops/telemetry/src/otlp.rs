@@ -23,7 +23,7 @@ const SCHEMA: &str = "https://opentelemetry.io/schemas/1.44.0";
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Resource {
     /// Never the role: that changes, and would cut every series in two.
-    pub attributes: Vec<(&'static str, String)>,
+    pub attributes: BTreeMap<String, String>,
     /// When counters were 0, in nanoseconds of Unix time.
     pub started_unix_ns: u64,
 }
@@ -126,16 +126,16 @@ impl Resource {
             attributes: pairs(
                 self.attributes
                     .iter()
-                    .map(|(name, value)| (*name, value.as_str())),
+                    .map(|(name, value)| (name.as_str(), value.as_str())),
             ),
             ..Default::default()
         }
     }
 
-    pub(crate) fn spans(&self, spans: Vec<Span>) -> Vec<u8> {
+    pub(crate) fn spans(&self, spans: Vec<traces::Span>) -> Vec<u8> {
         let scoped = spans.into_iter().map(|it| traces::ScopeSpans {
             scope: Some(scope(&it.name)),
-            spans: vec![span(it)],
+            spans: vec![it],
             schema_url: SCHEMA.to_owned(),
         });
         let all = traces::ResourceSpans {
@@ -149,39 +149,24 @@ impl Resource {
         .encode_to_vec()
     }
 
-    pub(crate) fn record(&self, record: Record) -> Vec<u8> {
-        let (severity_number, severity_text) = match record.severity {
-            Severity::Info => (9, "INFO"),
-            Severity::Minor => (13, "WARN"),
-            Severity::Major => (17, "ERROR"),
-            Severity::Critical => (18, "ERROR2"),
-        };
-        let root = record.trace.map(|trace| Span::root(trace, "", 0..0));
-        let record = logs::LogRecord {
-            time_unix_nano: record.unix_ns,
-            observed_time_unix_nano: record.unix_ns,
-            severity_number,
-            severity_text: severity_text.to_owned(),
-            event_name: record.name.to_owned(),
-            body: Some(AnyValue {
-                value: Some(any_value::Value::StringValue(record.body)),
-            }),
-            attributes: pairs(record.attributes),
-            trace_id: root
-                .as_ref()
-                .map(|it| it.trace.0.to_vec())
-                .unwrap_or_default(),
-            span_id: root.map(|it| it.id.to_vec()).unwrap_or_default(),
-            ..Default::default()
-        };
-        let scoped = logs::ScopeLogs {
-            scope: Some(scope(&record.event_name)),
-            log_records: vec![record],
-            schema_url: SCHEMA.to_owned(),
-        };
+    pub(crate) fn records(&self, records: impl Iterator<Item = Record>) -> Vec<u8> {
+        let mut families = BTreeMap::<_, Vec<_>>::new();
+        for record in records {
+            families
+                .entry(family(record.name))
+                .or_default()
+                .push(log_record(record));
+        }
+        let scoped = families
+            .into_iter()
+            .map(|(family, log_records)| logs::ScopeLogs {
+                scope: Some(scope(family)),
+                log_records,
+                schema_url: SCHEMA.to_owned(),
+            });
         let all = logs::ResourceLogs {
             resource: Some(self.message()),
-            scope_logs: vec![scoped],
+            scope_logs: scoped.collect(),
             ..Default::default()
         };
         logs::LogsData {
@@ -273,7 +258,7 @@ fn data(shape: Shape, points: Vec<Point<'_>>, time: Range<u64>) -> metrics::metr
     }
 }
 
-fn span(span: Span) -> traces::Span {
+pub(crate) fn span(span: Span) -> traces::Span {
     let link = |(trace, id): (TraceId, [u8; 8])| traces::span::Link {
         trace_id: trace.0.to_vec(),
         span_id: id.to_vec(),
@@ -303,14 +288,29 @@ fn span(span: Span) -> traces::Span {
     }
 }
 
-/// How many items a collector's response says that it has refused; the three signals' responses are alike in that.
-pub(crate) fn rejected(response: &[u8]) -> u64 {
-    let response =
-        opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse::decode(
-            response,
-        );
-    response
-        .ok()
-        .and_then(|it| it.partial_success?.rejected_spans.try_into().ok())
-        .unwrap_or(0)
+fn log_record(record: Record) -> logs::LogRecord {
+    let (severity_number, severity_text) = match record.severity {
+        Severity::Info => (9, "INFO"),
+        Severity::Minor => (13, "WARN"),
+        Severity::Major => (17, "ERROR"),
+        Severity::Critical => (18, "ERROR2"),
+    };
+    let root = record.trace.map(|trace| Span::root(trace, "", 0..0));
+    logs::LogRecord {
+        time_unix_nano: record.unix_ns,
+        observed_time_unix_nano: record.unix_ns,
+        severity_number,
+        severity_text: severity_text.to_owned(),
+        event_name: record.name.to_owned(),
+        body: Some(AnyValue {
+            value: Some(any_value::Value::StringValue(record.body)),
+        }),
+        attributes: pairs(record.attributes),
+        trace_id: root
+            .as_ref()
+            .map(|it| it.trace.0.to_vec())
+            .unwrap_or_default(),
+        span_id: root.map(|it| it.id.to_vec()).unwrap_or_default(),
+        ..Default::default()
+    }
 }

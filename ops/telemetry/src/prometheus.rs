@@ -1,5 +1,6 @@
 //! Writes the Prometheus text format, translating names as the OpenTelemetry specification requires.
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
 use crate::measure::{Buckets, Value};
@@ -12,10 +13,9 @@ pub fn exposition(resource: &Resource, figures: &[MetricValue], measures: &[Meas
     sample(
         &mut text,
         "target_info",
-        resource
-            .attributes
+        target_labels(resource)
             .iter()
-            .map(|(name, value)| (*name, value.as_str())),
+            .map(|(name, value)| (name.as_str(), value.as_str())),
         1.0,
     );
     for (instrument, help, points) in instruments(figures, measures) {
@@ -34,6 +34,22 @@ pub fn exposition(resource: &Resource, figures: &[MetricValue], measures: &[Meas
         }
     }
     text
+}
+
+/// Operators choose attribute names. Values whose names map to the same label are joined by semicolons.
+fn target_labels(resource: &Resource) -> BTreeMap<String, String> {
+    let mut labels = BTreeMap::<String, String>::new();
+    for (name, value) in &resource.attributes {
+        let mut label = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+        if !label.starts_with(char::is_alphabetic) {
+            label.insert_str(0, "key_");
+        }
+        labels
+            .entry(label)
+            .and_modify(|known| known.extend([";", value.as_str()]))
+            .or_insert_with(|| value.clone());
+    }
+    labels
 }
 
 impl Instrument {
@@ -167,6 +183,20 @@ mod tests {
                 r#"tandem_internal_application_sends_total{tandem_internal_application_name="Service Area",outcome="timeout"} 3"#,
                 "tandem_session_arrival_rate_per_second{} 7.5",
             ]
+        );
+    }
+
+    #[test]
+    fn any_resource_attribute_becomes_a_valid_label() {
+        let attributes = [("1 ü", "x"), ("a.b", "y"), ("a_b", "z")];
+        let resource = Resource {
+            attributes: attributes
+                .map(|(name, it)| (name.to_owned(), it.to_owned()))
+                .into(),
+            started_unix_ns: 0,
+        };
+        assert!(
+            exposition(&resource, &[], &[]).contains(r#"target_info{a_b="y;z",key_1__="x"} 1"#)
         );
     }
 

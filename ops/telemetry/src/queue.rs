@@ -1,16 +1,17 @@
 //! The export queue, limited to 8 MiB. When it is full, the oldest item of the lowest priority is dropped and
 //! counted.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
 
 const BYTES: usize = 8 << 20;
 /// Spans, and log records.
 pub(crate) const ITEMS: u64 = 16_384;
 /// A request takes no more once it has this much; collectors refuse 4 MiB.
-const REQUEST: usize = 256 << 10;
+pub(crate) const REQUEST: usize = 256 << 10;
 
 /// An OTLP signal type.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Signal {
     /// Spans.
     Traces,
@@ -37,12 +38,18 @@ impl Signal {
 /// Determines which items a full queue drops first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum ExportPriority {
+    /// Session records, whose rate depends on traffic.
+    Bulk,
     /// There will be more of it: metrics, calls.
     Common,
     /// It has happened once: events.
     Rare,
     /// It is what somebody will look for, and the collector is often behind the path that has failed.
     Failure,
+}
+
+impl ExportPriority {
+    pub(crate) const COUNT: usize = Self::Failure as usize + 1;
 }
 
 /// Export counters of one signal.
@@ -80,15 +87,17 @@ impl Counts {
 #[derive(Debug)]
 pub(crate) struct QueuedRequest {
     pub(crate) signal: Signal,
-    pub(crate) worth: ExportPriority,
+    pub(crate) priority: ExportPriority,
     pub(crate) items: u64,
     pub(crate) bytes: Vec<u8>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// The oldest first.
-    pieces: VecDeque<QueuedRequest>,
+    /// Each lane has its oldest request first. Lanes are ordered as they are dropped.
+    lanes: BTreeMap<(ExportPriority, Reverse<Signal>), VecDeque<QueuedRequest>>,
+    /// Items of [`ExportPriority::Bulk`] that were dropped or rejected.
+    pub(crate) lost_bulk: u64,
     counts: [Counts; 3],
 }
 
@@ -105,33 +114,41 @@ impl Queue {
     pub(crate) fn push(&mut self, mut piece: QueuedRequest) {
         piece.bytes.shrink_to_fit();
         self.counts(piece.signal).enter(&piece);
-        self.pieces.push_back(piece);
-        self.shed(BYTES);
+        self.lane(&piece).push_back(piece);
+        self.shed();
     }
 
-    /// The next request, of the signal that has the oldest piece of the highest worth.
-    pub(crate) fn take(&mut self) -> Vec<QueuedRequest> {
-        let Some(signal) = self
-            .pieces
-            .iter()
-            .rev()
-            .max_by_key(|it| it.worth)
-            .map(|it| it.signal)
-        else {
-            return Vec::new();
-        };
+    fn lane(&mut self, piece: &QueuedRequest) -> &mut VecDeque<QueuedRequest> {
+        self.lanes
+            .entry((piece.priority, Reverse(piece.signal)))
+            .or_default()
+    }
+
+    /// The next request of `signal`: its oldest pieces of the highest priority.
+    pub(crate) fn take(&mut self, signal: Signal) -> Vec<QueuedRequest> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
-        for piece in std::mem::take(&mut self.pieces) {
-            if piece.signal == signal && bytes < REQUEST {
+        if let Some((_, lane)) = self
+            .lanes
+            .iter_mut()
+            .rfind(|((_, of), lane)| of.0 == signal && !lane.is_empty())
+        {
+            while bytes < REQUEST
+                && let Some(piece) = lane.pop_front()
+            {
                 bytes += piece.bytes.len();
-                self.counts(signal).leave(&piece);
-                self.counts(signal).in_flight += piece.items;
                 taken.push(piece);
-            } else {
-                self.pieces.push_back(piece);
             }
         }
+        for piece in &taken {
+            self.counts(signal).leave(piece);
+            self.counts(signal).in_flight += piece.items;
+        }
         taken
+    }
+
+    /// Drops everything of `signal`.
+    pub(crate) fn clear(&mut self, signal: Signal) {
+        while self.drop_one(|it| it == signal) {}
     }
 
     /// What was taken is to be tried again.
@@ -139,34 +156,35 @@ impl Queue {
         for piece in pieces.into_iter().rev() {
             self.counts(piece.signal).in_flight -= piece.items;
             self.counts(piece.signal).enter(&piece);
-            self.pieces.push_front(piece);
+            self.lane(&piece).push_front(piece);
         }
-        self.shed(BYTES);
+        self.shed();
     }
 
-    /// Drops until no more than `most` bytes are left, and no more than [`ITEMS`].
-    pub(crate) fn shed(&mut self, most: usize) {
+    /// Drops until no more than [`BYTES`] are left, and no more than [`ITEMS`].
+    fn shed(&mut self) {
         for signal in [Signal::Traces, Signal::Logs] {
             while self.counts(signal).queued > ITEMS && self.drop_one(|it| it == signal) {}
         }
         let bytes = |queue: &Self| queue.counts.iter().map(|it| it.queue_bytes).sum::<usize>();
-        while bytes(self) > most && self.drop_one(|_| true) {}
+        while bytes(self) > BYTES && self.drop_one(|_| true) {}
     }
 
-    /// The oldest of the least worth among the signals that are meant; whether there was one.
+    /// The oldest of the least priority among the signals that are meant; whether there was one.
     fn drop_one(&mut self, is_meant: impl Fn(Signal) -> bool) -> bool {
-        let meant = self
-            .pieces
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| is_meant(it.signal));
-        let oldest = meant.min_by_key(|(_, it)| it.worth).map(|(place, _)| place);
-        let Some(piece) = oldest.and_then(|place| self.pieces.remove(place)) else {
+        let mut lanes = self
+            .lanes
+            .iter_mut()
+            .filter(|((_, signal), _)| is_meant(signal.0));
+        let Some(piece) = lanes.find_map(|(_, lane)| lane.pop_front()) else {
             return false;
         };
         let counts = self.counts(piece.signal);
         counts.leave(&piece);
         counts.dropped += piece.items;
+        if piece.priority == ExportPriority::Bulk {
+            self.lost_bulk += piece.items;
+        }
         true
     }
 }
@@ -175,10 +193,10 @@ impl Queue {
 mod tests {
     use super::*;
 
-    fn piece(signal: Signal, worth: ExportPriority, mark: u8, bytes: usize) -> QueuedRequest {
+    fn piece(signal: Signal, priority: ExportPriority, mark: u8, bytes: usize) -> QueuedRequest {
         QueuedRequest {
             signal,
-            worth,
+            priority,
             items: 10,
             bytes: vec![mark; bytes],
         }
@@ -190,7 +208,7 @@ mod tests {
         for _ in 0..2_000 {
             queue.push(piece(Signal::Traces, ExportPriority::Common, 0, 1));
         }
-        queue.take();
+        queue.take(Signal::Traces);
         let Counts {
             dropped,
             in_flight,
@@ -198,6 +216,25 @@ mod tests {
             ..
         } = *queue.counts(Signal::Traces);
         assert_eq!((dropped, in_flight, queued), (3_620, 16_380, 0));
+    }
+
+    #[test]
+    fn session_records_neither_displace_nor_delay_events() {
+        let mut queue = Queue::default();
+        for round in 0..10_000 {
+            queue.push(piece(Signal::Logs, ExportPriority::Bulk, 0, 8_000));
+            if round % 100 == 0 {
+                queue.push(piece(Signal::Logs, ExportPriority::Rare, 1, 100));
+            }
+        }
+        let first = queue.take(Signal::Logs);
+        assert!(first.len() == 100 && first.iter().all(|it| it.bytes[0] == 1));
+        let counts = *queue.counts(Signal::Logs);
+        assert!(counts.queue_bytes <= BYTES);
+        assert_eq!(
+            (queue.lost_bulk, counts.queued + counts.dropped),
+            (counts.dropped, 100_000)
+        );
     }
 
     #[test]
@@ -211,7 +248,7 @@ mod tests {
                 mark,
                 1 << 20,
             ));
-            let tried = queue.take();
+            let tried = queue.take(Signal::Metrics);
             queue.put_back(tried);
         }
         assert_eq!(
@@ -223,7 +260,9 @@ mod tests {
                 ..Counts::default()
             }
         );
-        let marks = std::iter::from_fn(|| queue.take().first().map(|it| it.bytes[0]));
-        assert_eq!(marks.collect::<Vec<_>>(), [0, 94, 95, 96, 97, 98, 99, 100]);
+        assert_eq!(queue.take(Signal::Traces).len(), 1);
+        let marks =
+            std::iter::from_fn(|| queue.take(Signal::Metrics).first().map(|it| it.bytes[0]));
+        assert_eq!(marks.collect::<Vec<_>>(), [94, 95, 96, 97, 98, 99, 100]);
     }
 }

@@ -18,6 +18,11 @@ impl TraceId {
         Self(derive(words.join("|").as_bytes()))
     }
 
+    /// Whether this is among the one in ten common traces that are exported.
+    pub(crate) const fn is_chosen(self) -> bool {
+        u128::from_be_bytes(self.0).is_multiple_of(10)
+    }
+
     fn span(self, name: &str) -> [u8; 8] {
         derive(&[&self.0, name.as_bytes()].concat())
     }
@@ -135,7 +140,7 @@ impl Span {
 
     /// Whether its trace is among the one in ten that are kept of what is common.
     pub fn is_chosen(&self) -> bool {
-        u128::from_be_bytes(self.trace.0).is_multiple_of(10)
+        self.trace.is_chosen()
     }
 }
 

@@ -1,200 +1,186 @@
-//! Sends a request to a collector over OTLP/HTTP or OTLP/gRPC. Requests are seconds apart, so each opens its
-//! own connection and never meets a stale one.
+//! Sends a request over OTLP/HTTP or OTLP/gRPC. Each request has its own connection, so none meets one that a
+//! failover has broken.
 
 use std::error::Error;
-use std::sync::Arc;
-use std::time::Duration;
+use std::io::Write as _;
+use std::time::SystemTime;
 
 use bytes::Bytes;
+use flate2::write::GzEncoder;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::{http1, http2};
-use hyper::{HeaderMap, Request, Response, StatusCode, Uri};
+use hyper::{Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::{Signal, otlp};
+use crate::response::{self, Outcome};
+use crate::{Collector, tls};
 
-/// For all of it.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const LARGEST_RESPONSE: usize = 64 << 10;
-/// Five times all that Debian trusts.
-const LARGEST_CA_FILE: u64 = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
+const MAX_MESSAGE_CHARS: usize = 300;
+/// Masking shorter words of a header would garble messages.
+const MIN_SECRET_BYTES: usize = 4;
 
 type Failed = Box<dyn Error + Send + Sync>;
 
-/// The destination of exported telemetry.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Collector {
-    /// `http://` or `https://`, a host, and perhaps a port.
-    pub endpoint: String,
-    /// Else protobuf over HTTP/1.1.
-    pub is_grpc: bool,
-    /// The authorities that are believed about it, as PEM.
-    pub ca_file: String,
-}
-
-/// The result of an export request.
-#[derive(Debug, Eq, PartialEq)]
-pub(crate) enum Outcome {
-    /// All but so many items.
-    Taken(u64),
-    /// It would be refused again: why.
-    Refused(String),
-    /// It may do better later: why, and when the collector wants it.
-    Failed(String, Option<Duration>),
-}
-
 impl Collector {
-    pub(crate) async fn send(&self, signal: Signal, body: Vec<u8>) -> Outcome {
-        match tokio::time::timeout(REQUEST_TIMEOUT, self.request(signal, body)).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(error)) => Outcome::Failed(error.to_string(), None),
-            Err(_) => Outcome::Failed(format!("no answer within {REQUEST_TIMEOUT:?}"), None),
+    pub(crate) async fn send(&self, body: Vec<u8>, now: SystemTime) -> Outcome {
+        let classify = if self.is_grpc {
+            response::of_grpc
+        } else {
+            response::of_http
+        };
+        match tokio::time::timeout(self.timeout, Box::pin(self.post(body))).await {
+            Ok(Ok(reply)) => classify(reply.status(), reply.headers(), reply.body(), now),
+            Ok(Err(error)) => {
+                let cause = error
+                    .source()
+                    .map(|it| format!(": {it}"))
+                    .unwrap_or_default();
+                Outcome::Retry(format!("{error}{cause}"), None)
+            }
+            Err(_) => Outcome::Retry(format!("no answer within {:?}", self.timeout), None),
         }
     }
 
-    async fn request(&self, signal: Signal, body: Vec<u8>) -> Result<Outcome, Failed> {
-        let uri: Uri = self.endpoint.parse()?;
-        let (is_tls, authority) = (
-            uri.scheme_str() == Some("https"),
-            uri.authority().ok_or("the endpoint has no host")?,
-        );
-        let host = authority.host().trim_matches(['[', ']']);
-        let request = if self.is_grpc {
-            let service = match signal {
-                Signal::Traces => "trace.v1.TraceService",
-                Signal::Logs => "logs.v1.LogsService",
-                Signal::Metrics => "metrics.v1.MetricsService",
-            };
-            let framed = [&[0][..], &u32::try_from(body.len())?.to_be_bytes(), &body].concat();
-            let request = Request::post(format!(
-                "{}/opentelemetry.proto.collector.{service}/Export",
-                self.endpoint
-            ));
-            request
-                .header("content-type", "application/grpc")
-                .header("te", "trailers")
-                .body(Full::from(framed))?
-        } else {
-            let request = Request::post(format!("/v1/{}", signal.as_str()))
-                .header("host", authority.as_str());
-            request
-                .header("content-type", "application/x-protobuf")
-                .body(Full::from(body))?
-        };
-        let stream = TcpStream::connect((
-            host,
-            uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 }),
-        ))
-        .await?;
+    /// Makes the collector's `message` one short line without the credentials that it may quote.
+    pub(crate) fn sanitize(&self, message: &str) -> String {
+        let values = self.headers.values().filter_map(|it| it.to_str().ok());
+        let secrets = values
+            .flat_map(str::split_whitespace)
+            .filter(|it| it.len() >= MIN_SECRET_BYTES);
+        let masked = secrets.fold(message.replace(char::is_control, " "), |text, secret| {
+            text.replace(secret, "***")
+        });
+        masked.chars().take(MAX_MESSAGE_CHARS).collect()
+    }
+
+    async fn post(&self, mut body: Vec<u8>) -> Result<Response<Bytes>, Failed> {
+        let uri: Uri = self.url.parse()?;
+        let is_tls = uri.scheme_str() == Some("https");
+        let host = uri
+            .host()
+            .ok_or("the endpoint has no host")?
+            .trim_matches(['[', ']']);
+        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+        let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;
+        if self.gzip {
+            body = tokio::task::spawn_blocking(move || gzip(&body)).await??;
+        }
+        let request = self.request(&uri, body)?;
         if is_tls {
             let name = ServerName::try_from(host.to_owned())?;
-            self.exchange(self.tls().await?.connect(name, stream).await?, request)
+            let connector = tls::connector(self).await?;
+            self.exchange(connector.connect(name, stream).await?, request)
                 .await
         } else {
             self.exchange(stream, request).await
         }
     }
 
-    async fn tls(&self) -> Result<tokio_rustls::TlsConnector, Failed> {
-        let pem = authorities(&self.ca_file)
-            .await
-            .map_err(|error| format!("{}: {error}", self.ca_file))?;
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
-        let builder = rustls::ClientConfig::builder_with_provider(Arc::new(
-            rustls::crypto::ring::default_provider(),
-        ));
-        let mut config = builder
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        config.alpn_protocols = vec![if self.is_grpc { "h2" } else { "http/1.1" }.into()];
-        Ok(Arc::new(config).into())
+    fn request(&self, uri: &Uri, mut body: Vec<u8>) -> Result<Request<Full<Bytes>>, Failed> {
+        let (mut builder, encoding) = if self.is_grpc {
+            body = [
+                &[u8::from(self.gzip)][..],
+                &u32::try_from(body.len())?.to_be_bytes(),
+                &body,
+            ]
+            .concat();
+            let builder = Request::post(uri).header("content-type", "application/grpc");
+            (builder.header("te", "trailers"), "grpc-encoding")
+        } else {
+            let authority = uri.authority().ok_or("the endpoint has no host")?;
+            let builder =
+                Request::post(uri.path()).header("content-type", "application/x-protobuf");
+            (
+                builder.header("host", authority.as_str()),
+                "content-encoding",
+            )
+        };
+        if self.gzip {
+            builder = builder.header(encoding, "gzip");
+        }
+        let mut request = builder
+            .header("user-agent", concat!("tandem/", env!("CARGO_PKG_VERSION")))
+            .body(Full::from(body))?;
+        request.headers_mut().extend(self.headers.clone());
+        Ok(request)
     }
 
     async fn exchange(
         &self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         request: Request<Full<Bytes>>,
-    ) -> Result<Outcome, Failed> {
+    ) -> Result<Response<Bytes>, Failed> {
         let stream = TokioIo::new(stream);
         if self.is_grpc {
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
-            beside(connection, async {
+            drive(connection, async {
                 self.read(sender.send_request(request).await?).await
             })
             .await
         } else {
             let (mut sender, connection) = http1::handshake(stream).await?;
-            beside(connection, async {
+            drive(connection, async {
                 self.read(sender.send_request(request).await?).await
             })
             .await
         }
     }
 
-    async fn read(&self, response: Response<hyper::body::Incoming>) -> Result<Outcome, Failed> {
+    /// Reads the body, and adds the trailers to the headers.
+    async fn read(
+        &self,
+        response: Response<hyper::body::Incoming>,
+    ) -> Result<Response<Bytes>, Failed> {
         let (mut head, body) = response.into_parts();
-        // Its status says enough, however long its excuse is.
-        let body = Limited::new(body, LARGEST_RESPONSE)
+        // The status suffices if the body is too long.
+        let body = Limited::new(body, MAX_RESPONSE_BYTES)
             .collect()
             .await
             .unwrap_or_default();
         head.headers
             .extend(body.trailers().cloned().unwrap_or_default());
-        Ok(judge(
-            self.is_grpc,
-            head.status,
-            &head.headers,
-            &body.to_bytes(),
-        ))
+        let mut body = body.to_bytes();
+        // A gRPC server may answer in the request's encoding.
+        if self.is_grpc
+            && let Some((prefix @ [1, ..], compressed)) = body.split_first_chunk::<5>()
+        {
+            body = [prefix.as_slice(), &gunzip(compressed).unwrap_or_default()]
+                .concat()
+                .into();
+        }
+        Ok(Response::from_parts(head, body))
     }
 }
 
-/// `work`, while `connection` is driven; that ends when the work has, or fails it.
-async fn beside<T>(connection: impl Future, work: impl Future<Output = T>) -> T {
+fn gzip(body: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(body)?;
+    encoder.finish()
+}
+
+fn gunzip(compressed: &[u8]) -> std::io::Result<Vec<u8>> {
+    use std::io::Read as _;
+    let mut body = Vec::new();
+    flate2::read::GzDecoder::new(compressed)
+        .take(MAX_RESPONSE_BYTES as u64)
+        .read_to_end(&mut body)?;
+    Ok(body)
+}
+
+/// Polls `connection` until `work` completes. A connection error reaches `work`.
+async fn drive<T>(connection: impl Future, work: impl Future<Output = T>) -> T {
     let driven = async {
         connection.await;
         std::future::pending().await
     };
-    // Cancel safe: the connection is of no more use.
+    // Cancel safe: the connection is not reused.
     tokio::select! {
         done = work => done,
         never = driven => never,
     }
-}
-
-/// OTLP's specification, "Failures": which answers are worth another try.
-fn judge(is_grpc: bool, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Outcome {
-    let number = |name| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
-    match (status.as_u16(), number("grpc-status").filter(|_| is_grpc)) {
-        (200..300, None) if is_grpc => Outcome::Failed("the response is not gRPC".to_owned(), None),
-        (200..300, None) => Outcome::Taken(otlp::rejected(body)),
-        (_, Some(0)) => Outcome::Taken(otlp::rejected(body.get(5..).unwrap_or_default())),
-        (_, Some(code @ (1 | 4 | 8 | 10 | 11 | 14 | 15))) => {
-            Outcome::Failed(format!("received gRPC status {code}"), None)
-        }
-        (_, Some(code)) => Outcome::Refused(format!("received gRPC status {code}")),
-        (429 | 502..=504, None) => Outcome::Failed(
-            format!("received HTTP status {status}"),
-            number("retry-after").map(Duration::from_secs),
-        ),
-        (_, None) => Outcome::Refused(format!("received HTTP status {status}")),
-    }
-}
-
-/// The name comes from the configuration, which both nodes have: a pipe or a device there must not cost them a thread or their memory.
-async fn authorities(file: &str) -> Result<Vec<u8>, Failed> {
-    let found = tokio::fs::metadata(file).await?;
-    if !found.is_file() || found.len() > LARGEST_CA_FILE {
-        return Err(format!("not a regular file of at most {LARGEST_CA_FILE} bytes").into());
-    }
-    let (file, mut pem) = (tokio::fs::File::open(file).await?, Vec::new());
-    file.take(LARGEST_CA_FILE).read_to_end(&mut pem).await?;
-    Ok(pem)
 }

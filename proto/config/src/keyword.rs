@@ -221,6 +221,10 @@ impl Keyword for PortChoice {
     const WORDS: &'static [(&'static str, Self)] = &[("raw", Self::Raw), ("pnet", Self::Pnet)];
 }
 
+impl Keyword for crate::valid::OtlpCompression {
+    const WORDS: &'static [(&'static str, Self)] = &[("none", Self::None), ("gzip", Self::Gzip)];
+}
+
 impl Keyword for crate::valid::OtlpProtocol {
     const WORDS: &'static [(&'static str, Self)] = &[("http", Self::Http), ("grpc", Self::Grpc)];
 }

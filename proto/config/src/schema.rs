@@ -33,6 +33,7 @@ pub mod router_advertisement;
 pub mod routing;
 pub mod service_path;
 pub mod sessions;
+pub mod telemetry;
 
 pub use kind::{Fault, Kind};
 

@@ -18,11 +18,12 @@ mod router;
 mod router_advertisement;
 mod routing;
 mod service_path;
+mod telemetry;
 
 use crate::problem::Problem;
 
 pub use access::{Access, ApiKey, PasswordPolicy, Role, User};
-pub use api::{Api, Collector, Graph, OtlpProtocol, Replication, Report};
+pub use api::{Api, Graph, Replication, Report};
 pub use authority::{
     AccessPolicy, Authority, Permission, PortRange, Scope, Service, ServicePolicy, SessionType,
     SessionTypes, Source, SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,
@@ -42,6 +43,7 @@ pub use router::{
 };
 pub use router_advertisement::{RouterAdvertisement, RouterPreference};
 pub use service_path::{FailureTrigger, ProbeProfile, Reachability, RouteOptions};
+pub use telemetry::{Collector, OtlpCompression, OtlpProtocol};
 
 pub use routing::{
     Attributes, Bgp, BgpNeighbor, NetworkType, Ospf, OspfInterface, OspfVersion, Placement,

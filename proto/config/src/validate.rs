@@ -28,6 +28,7 @@ mod service;
 mod service_path;
 mod service_route;
 mod static_route;
+mod telemetry;
 mod tenant;
 mod tracking;
 mod view;
@@ -129,6 +130,7 @@ fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut F
     for router in routers {
         monitoring::check_router(authority, router.block, findings);
         peer::check(authority, routers, router, findings);
+        telemetry::check(router.block, findings);
         node::check(router, findings);
         device::check(router, findings);
         global_id::check(router, findings);

@@ -211,6 +211,8 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         | Kind::Reference(_)
         | Kind::Device
         | Kind::Origin
+        | Kind::Url
+        | Kind::Credential
         | Kind::Path
         | Kind::Password
         | Kind::Source => None,

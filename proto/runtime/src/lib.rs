@@ -5,6 +5,7 @@ pub mod mailbox;
 pub mod resident;
 pub mod scheduling;
 pub mod subsystem;
+pub mod trace;
 
 pub use clock::Clock;
 pub use mailbox::{Mailbox, Outlet};

@@ -19,6 +19,7 @@ pub mod limit;
 pub mod member;
 pub mod neighbor;
 pub mod net;
+pub mod otlp;
 pub mod peering;
 mod probe;
 pub mod retention;

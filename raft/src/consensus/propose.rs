@@ -6,6 +6,7 @@ use std::time::Duration;
 use runtime::Shutdown;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
+use tracing::{Instrument as _, Span};
 use types::Instant;
 
 use super::instance::Running;
@@ -218,9 +219,10 @@ impl<G: Group> Proposer<G> {
     }
 }
 
-/// A command and the channel for its outcome.
+/// A command, its proposer's span and the channel for its outcome.
 type Proposal<G> = (
     <G as Group>::Command,
+    Span,
     oneshot::Sender<Result<<G as Group>::Outcome, ProposeError>>,
 );
 
@@ -246,7 +248,7 @@ impl<G: Group> ProposalQueue<G> {
         };
         let (answer, outcome) = oneshot::channel();
         self.0
-            .send((command, answer))
+            .send((command, Span::current(), answer))
             .await
             .map_err(|_| stopped())?;
         // Taken and not answered: it may have been proposed.
@@ -272,11 +274,12 @@ pub(crate) async fn serve_proposals<G: Group>(
             () = shutdown.requested() => return,
             Some(_finished) = working.join_next() => {}
             ticket = tickets.recv(), if working.len() < QUEUE => {
-                let Some((command, answer)) = ticket else { return };
+                let Some((command, span, answer)) = ticket else { return };
                 let proposer = proposer.clone();
                 working.spawn(async move {
+                    let outcome = proposer.propose(&command).instrument(span).await;
                     // Whoever asked may have gone.
-                    let _unheard = answer.send(proposer.propose(&command).await);
+                    let _unheard = answer.send(outcome);
                 });
             }
         }

@@ -21,6 +21,9 @@ use raft_state::{
 pub(crate) use self::member_id::MemberId;
 use self::probe::View;
 
+/// The revision that a commit creates, and its time in milliseconds of Unix time.
+pub(crate) type CommitKey = (types::Revision, u64);
+
 /// Which of the two groups.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum GroupName {
@@ -73,6 +76,10 @@ pub(crate) trait Group:
     fn view(state: &Self::State) -> View<'_>;
     /// Bytes of text that `command` commits, if that must not be lost even with its lineage.
     fn commits(command: &Self::Command) -> Option<usize>;
+    /// Identifies `command` for tracing, if it commits a configuration.
+    fn commit_key(_command: &Self::Command) -> Option<CommitKey> {
+        None
+    }
     /// About how many bytes `command` takes on its way to others.
     fn size(command: &Self::Command) -> usize;
     /// What a command that commits is told where `count` others wait for another node and leave no room.
@@ -126,6 +133,20 @@ impl Group for ControlGroup {
         | ControlCommand::SetConfigAlone { text, .. } = command
         {
             Some(text.len())
+        } else {
+            None
+        }
+    }
+
+    fn commit_key(command: &ControlCommand) -> Option<CommitKey> {
+        if let ControlCommand::SetConfig {
+            base, at_unix_ms, ..
+        }
+        | ControlCommand::SetConfigAlone {
+            base, at_unix_ms, ..
+        } = command
+        {
+            Some((types::Revision(base.0.saturating_add(1)), *at_unix_ms))
         } else {
             None
         }

@@ -57,6 +57,14 @@ impl Control {
         self.counter.propose(command).await
     }
 
+    /// The trace context of the commit that created `record`, if it is recent and was traced.
+    pub fn commit_trace(
+        &self,
+        record: &raft_state::ConfigRecord,
+    ) -> Option<runtime::trace::TraceContext> {
+        self.local.traces.get((record.revision, record.at_unix_ms))
+    }
+
     /// Goes on alone: the next generation begins with everything that this node holds, agreed on or not,
     /// and with this node as its only member. Whether the other node is really gone is the caller's to
     /// judge. Refused while there is a quorum, and while there is no room on this node's disk.

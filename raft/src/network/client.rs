@@ -11,6 +11,7 @@ use types::NodeId;
 use super::witness_order::WitnessOrder;
 use crate::group::{Group, GroupName, MemberId};
 use crate::peers::local::Local;
+use crate::peers::traces::{self, ClientSpan};
 use crate::plan::{GroupTiming, MemberKind};
 use crate::protocol::transport::{Failure, Lane, Peers};
 use crate::protocol::{checksum, entry_run, version};
@@ -104,7 +105,17 @@ impl Client {
             form,
             digest: Some(checksum::of_question(&self.header, (kind, form), &payload)),
             payload: payload.into(),
+            trace: None,
         }
+    }
+
+    /// The client span of an RPC to the member.
+    pub(super) fn span(&self, kind: Kind) -> tracing::Span {
+        let peer = self
+            .to
+            .map(|node| self.local.name_of(node))
+            .unwrap_or_default();
+        traces::rpc_span(kind, "client", &self.group.to_string(), &peer)
     }
 
     /// One question, one answer, within `patience`.
@@ -116,8 +127,15 @@ impl Client {
         patience: Duration,
     ) -> Result<A, Failure> {
         let payload = encode(question).map_err(|error| Failure::Unsent(error.to_string()))?;
-        let request = self.request(kind, payload);
+        let is_traced = matches!(kind, Kind::Vote | Kind::TransferLeader)
+            || (kind == Kind::Propose && traces::current().is_some());
+        let span = ClientSpan(is_traced.then(|| self.span(kind)));
+        let request = Request {
+            trace: span.context(),
+            ..self.request(kind, payload)
+        };
         let reply = self.peers.call(self.to()?, lane, request, patience).await?;
+        span.answered();
         decode(checksum::open(&reply)?).map_err(|error| Failure::Broken(error.to_string()))
     }
 }

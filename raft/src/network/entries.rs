@@ -7,6 +7,7 @@ use proto::raft::{Kind, Request};
 
 use super::client::Client;
 use crate::group::{Group, LogId, Types, position};
+use crate::peers::traces::{ClientSpan, last_commit};
 use crate::protocol::transport::Failure;
 use crate::protocol::validate_response::Sent;
 use crate::protocol::{checksum, entry_run};
@@ -67,6 +68,12 @@ impl Client {
             | Failure::Late(_)
             | Failure::Broken(_) => {}
         }
+    }
+
+    /// The span of `rpc`, if it replicates a traced commit.
+    pub(super) fn append_span<G: Group>(&self, rpc: &AppendEntriesRequest<Types<G>>) -> ClientSpan {
+        let context = last_commit::<G>(rpc).and_then(|key| self.local.traces.get(key));
+        ClientSpan(context.map(|it| it.child(|| self.span(Kind::Append))))
     }
 
     /// A message with entries, and what its answer has to fit.

@@ -157,8 +157,10 @@ impl<G: Group> GroupClient<G> {
         let unanswered = Arc::new(Mutex::new(VecDeque::new()));
         let asked = Arc::clone(&unanswered);
         let requests = witness_last::<G>(self.client.clone(), input).map(move |rpc| {
-            let (sent, request) = sender.entries::<G>(rpc);
-            asked.lock().push_back(sent);
+            let span = sender.append_span::<G>(&rpc);
+            let (sent, mut request) = sender.entries::<G>(rpc);
+            request.trace = span.context();
+            asked.lock().push_back((sent, span));
             request
         });
         let replies = match open(&self.client, requests.boxed(), patience).await {
@@ -173,7 +175,9 @@ impl<G: Group> GroupClient<G> {
             let read = |reply: proto::raft::Reply| {
                 let sent = unanswered.lock().pop_front();
                 let unasked = || Failure::Broken("unsolicited response".to_owned());
-                receiver.answer(&sent.ok_or_else(unasked)?, &reply)
+                let (sent, span) = sent.ok_or_else(unasked)?;
+                span.answered();
+                receiver.answer(&sent, &reply)
             };
             reply
                 .and_then(read)

@@ -21,6 +21,7 @@ use super::roster::Roster;
 use super::rpc_handler::RpcHandler;
 use super::stats::StatsByGroup;
 use super::status_message::StatusMessages;
+use super::traces::CommitTraces;
 use crate::error::StartError;
 use crate::group::GroupName;
 use crate::group::probe::{GroupProbe, Probe};
@@ -106,6 +107,7 @@ pub(crate) struct Local {
     /// What has arrived of snapshots.
     pub(crate) partials: SnapshotBuffers,
     pub(crate) efforts: StatsByGroup,
+    pub(crate) traces: CommitTraces,
 }
 
 impl Local {
@@ -164,6 +166,7 @@ impl Local {
             acknowledged: Acknowledged::default(),
             partials: SnapshotBuffers::default(),
             efforts: StatsByGroup::default(),
+            traces: CommitTraces::default(),
             roster: Roster::new(members, plan.edition),
             cluster_version: AtomicU32::new(ClusterVersion::OLDEST.0),
             timing: plan.timing,

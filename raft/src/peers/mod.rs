@@ -10,3 +10,4 @@ pub(crate) mod roster;
 pub(crate) mod rpc_handler;
 pub(crate) mod stats;
 pub(crate) mod status_message;
+pub(crate) mod traces;

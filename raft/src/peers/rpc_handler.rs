@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use runtime::Outlet;
+use runtime::trace::TraceContext;
 use tokio::sync::oneshot;
 
 use crate::protocol::transport::Failure;
@@ -24,6 +25,8 @@ impl Failure {
 pub struct PeerRequest {
     /// What it asks.
     pub question: Bytes,
+    /// The caller's span.
+    pub trace: TraceContext,
     /// Dropped, it tells the other node that there is no answer.
     pub answer: oneshot::Sender<Bytes>,
 }
@@ -33,14 +36,22 @@ pub struct PeerRequest {
 pub(crate) struct RpcHandler(pub(crate) OnceLock<Outlet<PeerRequest>>);
 
 impl RpcHandler {
-    pub(crate) async fn answer(&self, question: Bytes) -> Result<Bytes, Failure> {
+    pub(crate) async fn answer(
+        &self,
+        question: Bytes,
+        trace: TraceContext,
+    ) -> Result<Bytes, Failure> {
         let refused = |why: &str| Failure::Refused(why.to_owned());
         let outlet = self
             .0
             .get()
             .ok_or_else(|| refused("it does not run a configuration yet"))?;
         let (answer, answered) = oneshot::channel();
-        let offered = outlet.offer(PeerRequest { question, answer });
+        let offered = outlet.offer(PeerRequest {
+            question,
+            trace,
+            answer,
+        });
         offered.map_err(|_| refused("it has too many pending requests, or is stopping"))?;
         answered
             .await

@@ -3,12 +3,14 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
 use openraft::storage::Snapshot;
 use proto::raft::{Header, Kind, Reply, Request as Message, SnapshotChunk};
 use raft_state::Versioned;
+use tracing::{Instrument as _, Span};
 
 use super::Server;
 use super::dispatch::{Answering, validated};
@@ -19,6 +21,7 @@ use crate::consensus::voters;
 use crate::consensus::voters::QUERY_TIMEOUT;
 use crate::group::async_runtime::aside;
 use crate::group::{Group, GroupName, MemberId, Types};
+use crate::peers::traces;
 use crate::protocol::checksum;
 use crate::protocol::codec::{bad, ended, entries, question, reply, wrong};
 use crate::protocol::snapshot_buffer::Announced;
@@ -38,6 +41,27 @@ fn until_one<T>(items: impl Stream<Item = T>, last: impl Fn(&T) -> bool) -> impl
 
 impl Server {
     pub(super) async fn call_group<G: Group>(
+        &self,
+        seat: &InstanceSlot<G>,
+        message: &Message,
+        source: MemberId,
+    ) -> Result<Reply, Failure> {
+        let span = self.span::<G>(message, source);
+        self.answer_call(seat, message, source)
+            .instrument(span)
+            .await
+    }
+
+    /// The server span of `message`, if its sender traces it.
+    fn span<G: Group>(&self, message: &Message, source: MemberId) -> Span {
+        traces::received(message.trace.as_ref()).map_or_else(Span::none, |context| {
+            let peer = self.local.name_of(source.node);
+            context
+                .child(|| traces::rpc_span(message.kind(), "server", &G::NAME.to_string(), &peer))
+        })
+    }
+
+    async fn answer_call<G: Group>(
         &self,
         seat: &InstanceSlot<G>,
         message: &Message,
@@ -183,8 +207,20 @@ impl Server {
         let running = Self::target(seat, header)?;
         self.local.heard(source.node);
         let entries = entries::<G>(message)?;
-        self.hand_over(seat, &running, self.ears(source), entries)
-            .await
+        if let Some(context) = traces::received(message.trace.as_ref())
+            && let Some(key) = traces::last_commit::<G>(&entries)
+        {
+            self.local.traces.insert(key, context);
+        }
+        let span = self.span::<G>(message, source);
+        let answering = self
+            .hand_over(seat, &running, self.ears(source), entries)
+            .await?;
+        Ok(if span.is_disabled() {
+            answering
+        } else {
+            answering.instrument(span).boxed()
+        })
     }
 
     /// A leader counts as heard when its entries are answered, and before that if it needs no answer from here.

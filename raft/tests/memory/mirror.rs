@@ -111,6 +111,7 @@ pub(crate) fn sealed_in(header: &Header, kind: Kind, form: u32, payload: Vec<u8>
         kind: kind.into(),
         form,
         digest: None,
+        trace: None,
         payload: payload.into(),
     };
     request.digest = Some(digest(&request));

@@ -10,6 +10,7 @@ use ops::{ApiError, Commit};
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
 use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, Remark, Trial};
+use tracing::Instrument as _;
 use types::Revision;
 
 use super::applied::{allowance, await_both, await_revision};
@@ -27,7 +28,7 @@ use crate::plan::NotConfigured;
 use crate::process::format::{millis, refused};
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
-use crate::telemetry::spans::trace_agreement;
+use crate::telemetry::spans::{replicate_span, validate_span};
 
 /// For the other node to check a configuration.
 const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +39,7 @@ pub(crate) async fn commit_config(
     commit: Commit,
     author: String,
 ) -> Result<CommitConfigReply, ApiError> {
-    let begun = ctx.view.clock.now();
+    let validation = validate_span();
     if let Some(base) = commit
         .base
         .filter(|_| commit.text.contains(HIDDEN) || !commit.edits.is_empty())
@@ -49,24 +50,23 @@ pub(crate) async fn commit_config(
     let (known, by) = (ctx.view.cluster.control.state(), author.clone());
     let cache = ctx.view.config_cache.clone();
     let proposal = Arc::new(run_blocking(move || Proposal::of(commit, &by, known, cache)).await?);
-    let reply = examine(ctx, &proposal).await?;
+    let reply = examine(ctx, &proposal).instrument(validation).await?;
     if reply.outcome == "stale" || proposal.commit.dry_run {
         return Ok(reply);
     }
-    let (base, examined) = (proposal.base, ctx.view.clock.now());
+    let (base, replication) = (proposal.base, replicate_span());
     let at_unix_ms = ctx.view.clock.unix_millis();
-    let confirm_by_unix_ms = remark(ctx, &proposal, &author, at_unix_ms).await?;
+    let confirm_by_unix_ms = remark(ctx, &proposal, &author, at_unix_ms)
+        .instrument(replication.clone())
+        .await?;
     let command = ControlCommand::SetConfig {
         base,
         text: proposal.text.clone(),
         author,
         at_unix_ms,
     };
-    let outcome = ctx.view.cluster.control.propose(command).await;
-    if let Ok(ControlOutcome::ConfigSet { revision }) = outcome {
-        trace_agreement(&ctx.telemetry, revision, begun..examined);
-    }
-    match outcome {
+    let proposed = ctx.view.cluster.control.propose(command);
+    match proposed.instrument(replication).await {
         Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
             outcome: "committed".to_owned(),
             revision: revision.0,

@@ -16,7 +16,7 @@ use super::sensors;
 use crate::process::format::exact;
 use crate::process::threads::{TICKS_A_SECOND, numbers};
 use crate::status::ha::answer_ha;
-use crate::telemetry::{POLL_INTERVAL, Telemetry, configured_collector};
+use crate::telemetry::{POLL_INTERVAL, Telemetry};
 
 /// Between two looks.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -25,7 +25,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 pub(in crate::telemetry) async fn follow_machine(ctx: &Telemetry) {
     let mut ports = Ports::default();
     loop {
-        if configured_collector(&ctx.view).is_none()
+        if !ctx.view.exporter.exports(telemetry::Signal::Metrics)
             && !ctx.view.api_settings().is_some_and(|it| it.prometheus)
         {
             ctx.machine.send_replace(Vec::new());

@@ -6,8 +6,11 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
+use runtime::trace::{TARGET, TraceContext};
 use serde_json::{Map, Value};
 use tonic::Code;
+use tracing::Instrument as _;
+use tracing::field::Empty;
 use types::access::Caller;
 
 use super::json;
@@ -31,24 +34,43 @@ pub(in crate::web) async fn answer(
     route: &'static Route,
     request: Request,
 ) -> Response {
-    let (begun, traceparent) = (
-        state.context.clock.now(),
-        text(request.headers(), "traceparent").map(str::to_owned),
-    );
+    let begun = state.context.clock.now();
     let _counted = state.context.calls.subscribe();
-    let response = match state.caller(&request) {
-        Ok(caller) => execute_once(&state, route, caller, request)
-            .await
-            .into_response(),
+    let caller = match state.caller(&request) {
+        Ok(caller) => caller,
         // Strangers leave no trace: they would fill the collector.
         Err(problem) => return problem.into_response(),
     };
+    let path = [BASE, route.path].concat();
+    let span = TraceContext::from_header(text(request.headers(), "traceparent")).child(|| {
+        tracing::info_span!(
+            target: TARGET,
+            "http",
+            otel.name = format!("{} {path}", route.method),
+            otel.kind = "server",
+            otel.status_code = Empty,
+            http.request.method = route.method.as_str(),
+            http.route = path.as_str(),
+            http.response.status_code = Empty,
+            url.scheme = "https",
+        )
+    });
+    let response = execute_once(&state, route, caller, request)
+        .instrument(span.clone())
+        .await
+        .into_response();
+    span.record(
+        "http.response.status_code",
+        i64::from(response.status().as_u16()),
+    );
+    if response.status().is_server_error() {
+        span.record("otel.status_code", "error");
+    }
     state.context.port.served(Served {
         method: route.method.as_str(),
-        route: &[BASE, route.path].concat(),
+        route: &path,
         status: response.status().as_u16(),
         took: state.context.clock.now() - begun,
-        traceparent: traceparent.as_deref(),
     });
     response
 }
@@ -80,10 +102,13 @@ async fn execute_once(
         return Ok(reply);
     }
     let (own, request) = (Arc::clone(state), Request::from_parts(head, body.into()));
-    let followed = state.orders.run_to_completion(async move {
-        let reply = follow(&own, route, caller, request).await.into_response();
-        own.orders.end(&key, reply).await
-    });
+    let followed = state.orders.run_to_completion(
+        async move {
+            let reply = follow(&own, route, caller, request).await.into_response();
+            own.orders.end(&key, reply).await
+        }
+        .in_current_span(),
+    );
     followed
         .await
         .map_err(|_| tonic::Status::internal("the request failed").into())

@@ -1,11 +1,11 @@
-//! Schema of the HTTPS API, WebSocket sessions, reports and telemetry export.
+//! Schema of the HTTPS API, WebSocket sessions and reports.
 
 use types::ClusterVersion;
 
 use super::authority::NAME;
 use super::{Branch, Item, Kind, Leaf};
 use crate::keyword::words;
-use crate::valid::{OtlpProtocol, Replication};
+use crate::valid::Replication;
 
 /// Where a node listens.
 pub static API_ADDRESS: Leaf = Leaf::new(
@@ -202,53 +202,6 @@ pub static API: Branch = Branch {
     ],
     since: ClusterVersion::V13,
     help: "REST, WebSocket and the web page, on the nodes that have an api-address.",
-};
-
-/// Where the collector is.
-pub static ENDPOINT: Leaf = Leaf::new(
-    "endpoint",
-    Kind::Origin,
-    "The collector, such as http://192.0.2.50:4318.",
-)
-.required();
-
-/// How it is spoken to.
-pub static PROTOCOL: Leaf = Leaf::new(
-    "protocol",
-    Kind::Choice(words::<OtlpProtocol>),
-    "How OTLP is carried.",
-)
-.default("http");
-
-/// How often it gets metrics.
-pub static INTERVAL: Leaf = Leaf::new(
-    "metrics-interval",
-    Kind::number(1, 3_600),
-    "Interval between metric exports.",
-)
-.default("15")
-.unit("s");
-
-/// Whom its certificate is from.
-pub static CA_FILE: Leaf = Leaf::new(
-    "ca-file",
-    Kind::Text,
-    "The file on each node with the CA certificates trusted for an https collector.",
-)
-.default("/etc/ssl/certs/ca-certificates.crt");
-
-/// The export.
-pub static OPENTELEMETRY: Branch = Branch {
-    name: "opentelemetry",
-    keys: &[],
-    items: &[
-        Item::Leaf(&ENDPOINT),
-        Item::Leaf(&PROTOCOL),
-        Item::Leaf(&INTERVAL),
-        Item::Leaf(&CA_FILE),
-    ],
-    since: ClusterVersion::V13,
-    help: "Each node sends its metrics, traces and events to a collector.",
 };
 
 /// What a graph shows.

@@ -56,6 +56,10 @@ pub enum Kind {
     Path,
     /// The beginning of a URL, up to its port (RFC 6454 §6.2).
     Origin,
+    /// An origin with an optional path.
+    Url,
+    /// A secret value of an HTTP header.
+    Credential,
     /// A word that both ends of a connection know.
     Password,
     /// From 0 to 100, with up to two decimals.
@@ -136,12 +140,14 @@ impl Kind {
             Self::Mac => check_mac(text),
             Self::Source => check_source(text),
             Self::Path => check_path(text),
-            Self::Password | Self::Hash(_) if text == crate::secrets::HIDDEN => Err(Fault::new(
+            _ if self.is_secret() && text == crate::secrets::HIDDEN => Err(Fault::new(
                 "it is a placeholder for a secret, but the cluster has none at this path",
                 "type the secret itself",
             )),
             Self::Password => check_password(text),
             Self::Hash(method) => management::check_hash(text, method),
+            Self::Url => management::check_url(text),
+            Self::Credential => management::check_credential(text),
             Self::Origin => management::check_origin(text),
             Self::Span => management::check_span(text),
             Self::Metric => management::check_metric(text),
@@ -174,6 +180,8 @@ impl Kind {
             Self::Mac => "MAC address".to_owned(),
             Self::Source => "tenant, prefix, tenant@prefix".to_owned(),
             Self::Path => "path of a URL".to_owned(),
+            Self::Url => "URL".to_owned(),
+            Self::Credential => "secret text".to_owned(),
             Self::Origin => "URL without a path".to_owned(),
             Self::Password => "password".to_owned(),
             Self::Percentage => "0–100, two decimals".to_owned(),
@@ -187,7 +195,7 @@ impl Kind {
 
     /// Whether its values are never shown.
     pub const fn is_secret(&self) -> bool {
-        matches!(self, Self::Password | Self::Hash(_))
+        matches!(self, Self::Password | Self::Credential | Self::Hash(_))
     }
 }
 

@@ -3,8 +3,9 @@
 use types::ClusterVersion;
 use types::retention::Tier;
 
-use super::api::{API, OPENTELEMETRY};
+use super::api::API;
 use super::authority::NAME;
+use super::telemetry::OPENTELEMETRY;
 use super::{Branch, Item, Kind, Leaf};
 use crate::keyword::words;
 

@@ -1,4 +1,4 @@
-//! Validated API, telemetry and report settings.
+//! Validated API and report settings.
 
 use core::time::Duration;
 
@@ -59,29 +59,6 @@ pub enum Replication {
     Async,
     /// Not at all.
     Off,
-}
-
-/// An OpenTelemetry collector.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct Collector {
-    /// Scheme, host and perhaps a port.
-    pub endpoint: String,
-    /// How it is spoken to.
-    pub protocol: OtlpProtocol,
-    /// Between two exports of metrics.
-    pub interval: Duration,
-    /// The authorities that are believed about it, as PEM.
-    pub ca_file: String,
-}
-
-/// What carries OTLP.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum OtlpProtocol {
-    /// Protobuf in a POST.
-    Http,
-    /// gRPC.
-    Grpc,
 }
 
 /// Graphs under one name.

@@ -15,6 +15,7 @@ mod router_advertisement;
 mod routing;
 mod service_path;
 mod sessions;
+mod telemetry;
 
 use super::view;
 use crate::candidate::Block;

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use openraft::errors::{ClientWriteError, RaftError};
+use runtime::trace::TraceContext;
 
 use crate::consensus::instance::Running;
 use crate::group::Group;
@@ -36,6 +37,11 @@ pub(crate) async fn propose_here<G: Group>(
         && let Some(count) = lacks_elsewhere(local, running)
     {
         return ProposeReply::Done(G::full(count));
+    }
+    if let Some(key) = G::commit_key(&command)
+        && let Some(context) = TraceContext::current()
+    {
+        local.traces.insert(key, context);
     }
     match running.raft.client_write(command).await {
         Ok(response) => ProposeReply::Done(response.data),

@@ -85,6 +85,7 @@ impl Grpc {
             cluster_id: self.local.cluster_id.clone(),
             source: u32::from(self.local.me.id.0),
             question,
+            trace: crate::peers::traces::current(),
         };
         let peer = self.peer(node)?;
         let send = async move |mut client: PeeringClient<Channel>| client.consult(request).await;

@@ -184,10 +184,11 @@ impl Peering for Service {
                 "only the other node of this cluster may send this request",
             ));
         }
-        let answer = local
-            .rpc_handler
-            .answer(request.into_inner().question)
-            .await;
+        let ConsultRequest {
+            question, trace, ..
+        } = request.into_inner();
+        let trace = crate::peers::traces::received(trace.as_ref()).unwrap_or_default();
+        let answer = local.rpc_handler.answer(question, trace).await;
         answer
             .map(|answer| Response::new(ConsultReply { answer }))
             .map_err(told)

@@ -95,3 +95,34 @@ pub(super) fn check_origin(text: &str) -> Result<(), Fault> {
         "type one such as https://noc.example:8443",
     ))
 }
+
+pub(super) fn check_url(text: &str) -> Result<(), Fault> {
+    let path_start = text
+        .match_indices('/')
+        .nth(2)
+        .map_or(text.len(), |(at, _)| at);
+    let (origin, path) = text.split_at(path_start);
+    // The path characters of RFC 3986.
+    let is_allowed =
+        |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:@".contains(&byte);
+    if check_origin(origin).is_ok() && path.len() <= 255 && path.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(Fault::new(
+        "it is not an http or https URL without a user name or query",
+        "type one such as https://noc.example:9090/api/v1/otlp",
+    ))
+}
+
+pub(super) fn check_credential(text: &str) -> Result<(), Fault> {
+    let is_printable = text
+        .bytes()
+        .all(|byte| byte.is_ascii_graphic() || byte == b' ');
+    if is_printable && !text.is_empty() && text.trim() == text {
+        return Ok(());
+    }
+    Err(Fault::new(
+        "it cannot be the value of a header",
+        "type printable ASCII, with no space at either end",
+    ))
+}

@@ -1,4 +1,4 @@
-//! The API, the collector, reports.
+//! The API and reports.
 
 use core::time::Duration;
 
@@ -6,15 +6,14 @@ use super::authority::each;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::api::{
-    ALLOWED_ORIGIN, API, CA_FILE, CLAIM_WAIT, CONNECTIONS, CONNECTIONS_PER_KEY, ENDPOINT, GRAPH,
-    GRAPH_METRIC, GRAPH_NODE, GRAPH_SERIES, INTERVAL, OPENTELEMETRY, ORIGIN, PEER_ACK_TIMEOUT,
-    PING_INTERVAL, PONG_TIMEOUT, PORT, PREFIX, PROMETHEUS, PROTOCOL, QUEUE_HARD, QUEUE_SOFT,
-    RECOVERIES, RECOVERY, RECOVERY_MESSAGES, RECOVERY_SIZE, RECOVERY_TTL, REPLICATION, REPORT,
-    REQUESTS, TRUSTED_PREFIX,
+    ALLOWED_ORIGIN, API, CLAIM_WAIT, CONNECTIONS, CONNECTIONS_PER_KEY, GRAPH, GRAPH_METRIC,
+    GRAPH_NODE, GRAPH_SERIES, ORIGIN, PEER_ACK_TIMEOUT, PING_INTERVAL, PONG_TIMEOUT, PORT, PREFIX,
+    PROMETHEUS, QUEUE_HARD, QUEUE_SOFT, RECOVERIES, RECOVERY, RECOVERY_MESSAGES, RECOVERY_SIZE,
+    RECOVERY_TTL, REPLICATION, REPORT, REQUESTS, TRUSTED_PREFIX,
 };
 use crate::schema::authority::NAME;
 use crate::schema::metrics::SYSTEM;
-use crate::valid::{Api, Collector, Graph, Report};
+use crate::valid::{Api, Graph, Report};
 
 pub(super) fn api(router: &Block) -> Result<Api, Problem> {
     let block = router.within(&SYSTEM).within(&API);
@@ -39,22 +38,6 @@ pub(super) fn api(router: &Block) -> Result<Api, Problem> {
         trusted: each(block.blocks(&TRUSTED_PREFIX), |it| it.get(&PREFIX))?,
         origins: each(block.blocks(&ALLOWED_ORIGIN), |it| it.get(&ORIGIN))?,
     })
-}
-
-pub(super) fn collector(router: &Block) -> Result<Option<Collector>, Problem> {
-    let collector = |block: &Block| {
-        Ok(Collector {
-            endpoint: block.get(&ENDPOINT)?,
-            protocol: block.get(&PROTOCOL)?,
-            interval: Duration::from_secs(block.get(&INTERVAL)?),
-            ca_file: block.get(&CA_FILE)?,
-        })
-    };
-    router
-        .within(&SYSTEM)
-        .block(&OPENTELEMETRY)
-        .map(collector)
-        .transpose()
 }
 
 pub(super) fn reports(authority: &Block) -> Result<Vec<Report>, Problem> {

@@ -70,7 +70,7 @@ pub(super) fn router<'a>(
         protocols: routing::protocols(view)?,
         monitoring: monitoring::monitoring(authority, block)?,
         api: api::api(block)?,
-        collector: api::collector(block)?,
+        collector: super::telemetry::collector(block)?,
         nodes: view.nodes.iter().map(node).collect::<Result<_, _>>()?,
     })
 }

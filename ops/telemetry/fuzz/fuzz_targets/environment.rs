@@ -1,0 +1,13 @@
+//! Fuzzes the `OTEL_*` variables, one per line. No input may cause a panic.
+
+#![no_main]
+
+use telemetry::{Environment, Options, Signal};
+
+libfuzzer_sys::fuzz_target!(|text: &str| {
+    let variables = text.lines().filter_map(|line| line.split_once('='));
+    let environment = Environment::parse(variables.map(|(name, it)| (name.into(), it.into())));
+    for signal in Signal::ALL {
+        environment.collector(signal, Options::default());
+    }
+});

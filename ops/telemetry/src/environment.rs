@@ -1,0 +1,309 @@
+//! Parses the standard `OTEL_*` variables.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyper::Uri;
+use opentelemetry_otlp::{self as otlp, Compression, Protocol};
+use percent_encoding::percent_decode_str;
+
+use crate::{Collector, Endpoint, Options, Signal};
+
+/// The most headers or attributes in one variable.
+const MAX_PAIRS: usize = 128;
+
+/// The export settings of the process's environment.
+#[derive(Debug, Default)]
+pub struct Environment {
+    is_disabled: bool,
+    options: BTreeMap<Signal, Options>,
+    /// The interval between metric exports.
+    pub interval: Option<Duration>,
+    /// Additional resource attributes.
+    pub attributes: Vec<(String, String)>,
+    /// One message for each ignored variable. It never quotes the value, which may be secret.
+    pub warnings: Vec<String>,
+}
+
+impl Environment {
+    /// Reads the `OTEL_*` entries of `variables`. An empty value counts as unset.
+    pub fn parse(variables: impl IntoIterator<Item = (String, String)>) -> Self {
+        let variables = variables.into_iter();
+        let mut reader = Reader {
+            unread: variables
+                .filter(|(name, value)| name.starts_with("OTEL_") && !value.trim().is_empty())
+                .collect(),
+            warnings: Vec::new(),
+        };
+        let common = reader.options(None);
+        let options = Signal::ALL.map(|signal| {
+            let (own, mut common) = (reader.options(Some(signal)), common.clone());
+            // A signal's list replaces the common one, whose credentials may be for another collector.
+            if !own.headers.is_empty() {
+                common.headers.clear();
+            }
+            (signal, own.or(common))
+        });
+        let expected = "up to 128 name=value pairs, with no name that starts with 'tandem.'";
+        let mut attributes = reader
+            .read("OTEL_RESOURCE_ATTRIBUTES", expected, |text| {
+                pairs(text).filter(|all| !all.iter().any(|(name, _)| name.starts_with("tandem.")))
+            })
+            .unwrap_or_default();
+        attributes.extend(
+            reader
+                .text("OTEL_SERVICE_NAME")
+                .map(|name| ("service.name".to_owned(), name)),
+        );
+        let is_disabled = reader.choice("OTEL_SDK_DISABLED", [("true", true), ("false", false)]);
+        let interval = reader.milliseconds("OTEL_METRIC_EXPORT_INTERVAL", 1_000, 3_600_000);
+        let unsupported = reader
+            .unread
+            .keys()
+            .map(|name| format!("ignoring {name}: it is not supported"));
+        reader.warnings.extend(unsupported);
+        Self {
+            is_disabled: is_disabled.unwrap_or(false),
+            options: options.into(),
+            interval,
+            attributes,
+            warnings: reader.warnings,
+        }
+    }
+
+    /// The destination of `signal`. The environment supplies the options that are not `configured`.
+    pub fn collector(&self, signal: Signal, configured: Options) -> Option<Collector> {
+        let mut fallback = self.options.get(&signal).cloned().unwrap_or_default();
+        // Credentials for one collector must not reach another.
+        if configured.endpoint.is_some()
+            && fallback.endpoint.is_some()
+            && configured.endpoint != fallback.endpoint
+        {
+            fallback = Options::default();
+        }
+        configured
+            .or(fallback)
+            .resolve(signal)
+            .filter(|_| !self.is_disabled)
+    }
+}
+
+struct Reader {
+    unread: BTreeMap<String, String>,
+    warnings: Vec<String>,
+}
+
+impl Reader {
+    /// The options of one signal, or those common to all.
+    fn options(&mut self, signal: Option<Signal>) -> Options {
+        let infix = signal
+            .map(|it| format!("{}_", it.as_str().to_uppercase()))
+            .unwrap_or_default();
+        let name = |common: &str| common.replace("_OTLP_", &format!("_OTLP_{infix}"));
+        let protocols = [
+            (
+                otlp::OTEL_EXPORTER_OTLP_PROTOCOL_HTTP_PROTOBUF,
+                Protocol::HttpBinary,
+            ),
+            (otlp::OTEL_EXPORTER_OTLP_PROTOCOL_GRPC, Protocol::Grpc),
+        ];
+        let gzip = Compression::Gzip.to_string();
+        let url = self.read(
+            &name(otlp::OTEL_EXPORTER_OTLP_ENDPOINT),
+            "an http or https URL without a user name or query",
+            url,
+        );
+        let headers = self.read(
+            &name(otlp::OTEL_EXPORTER_OTLP_HEADERS),
+            "up to 128 name=value pairs, with no header that OTLP itself sets",
+            headers,
+        );
+        Options {
+            is_enabled: signal.and_then(|_| {
+                self.choice(
+                    &format!("OTEL_{infix}EXPORTER"),
+                    [("otlp", true), ("none", false)],
+                )
+            }),
+            endpoint: url.map(if signal.is_some() {
+                Endpoint::Exact
+            } else {
+                Endpoint::Base
+            }),
+            protocol: self.choice(&name(otlp::OTEL_EXPORTER_OTLP_PROTOCOL), protocols),
+            gzip: self.choice(
+                &name(otlp::OTEL_EXPORTER_OTLP_COMPRESSION),
+                [(gzip.as_str(), true), ("none", false)],
+            ),
+            timeout: self.milliseconds(&name(otlp::OTEL_EXPORTER_OTLP_TIMEOUT), 1, 60_000),
+            ca_file: self.text(&name("OTEL_EXPORTER_OTLP_CERTIFICATE")),
+            certificate_file: self.text(&name("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE")),
+            key_file: self.text(&name("OTEL_EXPORTER_OTLP_CLIENT_KEY")),
+            headers: headers.unwrap_or_default(),
+        }
+    }
+
+    fn text(&mut self, name: &str) -> Option<String> {
+        Some(self.unread.remove(name)?.trim().to_owned())
+    }
+
+    fn read<T>(
+        &mut self,
+        name: &str,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Option<T> {
+        let value = parse(&self.text(name)?);
+        if value.is_none() {
+            self.warnings
+                .push(format!("ignoring {name}: expected {expected}"));
+        }
+        value
+    }
+
+    fn choice<T: Copy>(&mut self, name: &str, choices: [(&str, T); 2]) -> Option<T> {
+        self.read(name, &choices.map(|(word, _)| word).join(" or "), |text| {
+            choices
+                .into_iter()
+                .find_map(|(word, value)| word.eq_ignore_ascii_case(text).then_some(value))
+        })
+    }
+
+    fn milliseconds(&mut self, name: &str, min: u64, max: u64) -> Option<Duration> {
+        self.read(name, &format!("{min} to {max} milliseconds"), |text| {
+            text.parse::<u64>()
+                .ok()
+                .filter(|it| (min..=max).contains(it))
+                .map(Duration::from_millis)
+        })
+    }
+}
+
+fn url(text: &str) -> Option<String> {
+    let uri: Uri = text.parse().ok()?;
+    let host = uri.host().filter(|it| !it.is_empty())?;
+    let authority = uri
+        .port_u16()
+        .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+    let is_valid = matches!(uri.scheme_str()?, "http" | "https")
+        && uri.authority()?.as_str() == authority
+        && !text.contains(['?', '#']);
+    is_valid.then(|| text.to_owned())
+}
+
+fn headers(text: &str) -> Option<hyper::HeaderMap> {
+    let mut options = Options::default();
+    for (name, value) in pairs(text)? {
+        options.add_header(&name, &value)?;
+    }
+    Some(options.headers)
+}
+
+/// Parses `name=value,…` with percent-encoding.
+fn pairs(text: &str) -> Option<Vec<(String, String)>> {
+    let decode = |text: &str| {
+        Some(
+            percent_decode_str(text.trim())
+                .decode_utf8()
+                .ok()?
+                .into_owned(),
+        )
+    };
+    let pairs = text.split_terminator(',').map(|pair| {
+        let (name, value) = pair.split_once('=')?;
+        Some((decode(name).filter(|it| !it.is_empty())?, decode(value)?))
+    });
+    pairs
+        .collect::<Option<Vec<_>>>()
+        .filter(|all| all.len() <= MAX_PAIRS)
+}
+
+#[cfg(test)]
+mod tests {
+    use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+    use rand::{RngExt as _, SeedableRng as _};
+
+    use super::*;
+
+    const VARIABLES: &str = include_str!("../fuzz/seeds/environment/variables");
+
+    fn parse(text: &str) -> Environment {
+        let variables = text.lines().filter_map(|line| line.split_once('='));
+        Environment::parse(variables.map(|(name, value)| (name.to_owned(), value.to_owned())))
+    }
+
+    fn configured() -> Options {
+        Options {
+            endpoint: Some(Endpoint::Base("http://192.0.2.52".to_owned())),
+            gzip: Some(false),
+            ..Options::default()
+        }
+    }
+
+    #[test]
+    fn a_signal_overrides_the_common_variables() {
+        let environment = parse(VARIABLES);
+        assert!(environment.warnings.is_empty(), "{environment:?}");
+        let [traces, logs, metrics] =
+            Signal::ALL.map(|it| environment.collector(it, Options::default()));
+        let (traces, metrics) = (traces.unwrap(), metrics.unwrap());
+        assert_eq!(metrics.url, "https://192.0.2.50/otlp/v1/metrics");
+        assert_eq!(metrics.headers["authorization"], "Basic c2VjcmV0==");
+        assert_eq!(traces.url, "http://192.0.2.51:4318/spans");
+        assert!(traces.gzip && !traces.headers.contains_key("authorization"));
+        assert_eq!(logs, None);
+        assert!(!format!("{environment:?}").contains("c2VjcmV0"));
+    }
+
+    #[test]
+    fn the_configuration_wins_and_gets_no_credentials_of_another_collector() {
+        let collector = |text| parse(text).collector(Signal::Metrics, configured());
+        assert!(collector(VARIABLES).unwrap().headers.is_empty());
+        let merged =
+            collector("OTEL_EXPORTER_OTLP_HEADERS=a=b\nOTEL_EXPORTER_OTLP_COMPRESSION=gzip")
+                .unwrap();
+        assert_eq!((merged.headers.len(), merged.gzip), (1, false));
+        assert_eq!(collector("OTEL_SDK_DISABLED=TRUE"), None);
+    }
+
+    #[test]
+    fn an_invalid_variable_is_reported_without_its_value() {
+        for line in [
+            "OTEL_EXPORTER_OTLP_ENDPOINT=192.0.2.50:4317",
+            "OTEL_EXPORTER_OTLP_ENDPOINT=http://192.0.2.50:99999",
+            "OTEL_EXPORTER_OTLP_ENDPOINT=http://me:secret@192.0.2.50",
+            "OTEL_EXPORTER_OTLP_HEADERS=secret",
+            "OTEL_EXPORTER_OTLP_HEADERS=a=secret%0D%0Ab: c",
+            "OTEL_EXPORTER_OTLP_HEADERS=Content-Length=1",
+            "OTEL_EXPORTER_OTLP_PROTOCOL=http/json",
+            "OTEL_RESOURCE_ATTRIBUTES=tandem.node.name=c",
+            "OTEL_METRIC_EXPORT_INTERVAL=-1",
+            "OTEL_PROPAGATORS=b3",
+        ] {
+            let environment = parse(line);
+            assert_eq!(environment.warnings.len(), 1, "{line}");
+            assert!(!environment.warnings[0].contains("secret"));
+            assert_eq!(
+                environment.collector(Signal::Logs, Options::default()),
+                None
+            );
+        }
+    }
+
+    #[test]
+    fn mutated_variables_give_valid_urls_and_any_value_can_be_encoded() {
+        let mut random = rand::rngs::StdRng::seed_from_u64(1);
+        for _ in 0..1_000 {
+            let mut bytes = VARIABLES.as_bytes().to_vec();
+            for _ in 0..4 {
+                bytes[random.random_range(0..VARIABLES.len())] = random.random();
+            }
+            let text = String::from_utf8_lossy(&bytes).into_owned();
+            if let Some(collector) = parse(&text).collector(Signal::Metrics, Options::default()) {
+                assert!(collector.url.parse::<Uri>().is_ok(), "{text}");
+            }
+            let encoded = format!("a={}", utf8_percent_encode(&text, NON_ALPHANUMERIC));
+            assert_eq!(pairs(&encoded), Some(vec![("a".to_owned(), text)]));
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The TLS client. It reads its files for each connection, so renewed certificates need no restart.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::io::AsyncReadExt as _;
+use tokio_rustls::TlsConnector;
+
+use crate::Collector;
+
+/// Five times Debian's CA bundle.
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+pub(crate) async fn connector(collector: &Collector) -> Result<TlsConnector, String> {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(&collector.ca_file).await?);
+    let builder = rustls::ClientConfig::builder_with_provider(Arc::new(
+        rustls::crypto::ring::default_provider(),
+    ))
+    .with_safe_default_protocol_versions()
+    .map_err(|error| error.to_string())?
+    .with_root_certificates(roots);
+    let mut config = match &collector.identity {
+        None => builder.with_no_client_auth(),
+        Some((certificate_file, key_file)) => {
+            let chain = certificates(certificate_file).await?;
+            let key = PrivateKeyDer::from_pem_slice(&read(key_file).await?)
+                .map_err(|_| format!("{key_file}: no unencrypted private key in PEM format"))?;
+            builder
+                .with_client_auth_cert(chain, key)
+                .map_err(|error| format!("{certificate_file}: {error}"))?
+        }
+    };
+    config.alpn_protocols = vec![if collector.is_grpc { "h2" } else { "http/1.1" }.into()];
+    Ok(Arc::new(config).into())
+}
+
+async fn certificates(file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let pem = read(file).await?;
+    let all: Vec<_> = CertificateDer::pem_slice_iter(&pem).flatten().collect();
+    if all.is_empty() {
+        return Err(format!("{file}: no certificate in PEM format"));
+    }
+    Ok(all)
+}
+
+/// Refuses pipes and devices, which could block a thread or exhaust memory on both nodes.
+async fn read(file: &str) -> Result<Vec<u8>, String> {
+    let failed = |error: io::Error| format!("{file}: {error}");
+    let metadata = tokio::fs::metadata(file).await.map_err(failed)?;
+    if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
+        return Err(format!(
+            "{file}: not a regular file of at most {MAX_FILE_BYTES} bytes"
+        ));
+    }
+    let (opened, mut pem) = (
+        tokio::fs::File::open(file).await.map_err(failed)?,
+        Vec::new(),
+    );
+    opened
+        .take(MAX_FILE_BYTES)
+        .read_to_end(&mut pem)
+        .await
+        .map_err(failed)?;
+    Ok(pem)
+}

@@ -1,0 +1,153 @@
+//! Schema of the OpenTelemetry export.
+
+use types::ClusterVersion;
+
+use super::{Branch, Item, Kind, Leaf};
+use crate::keyword::words;
+use crate::valid::{OtlpCompression, OtlpProtocol};
+
+/// The collector's base URL.
+pub static ENDPOINT: Leaf = Leaf::new("endpoint", Kind::Url, "The collector, such as http://192.0.2.50:4318; HTTP appends /v1/metrics, /v1/traces or /v1/logs.").required();
+
+/// HTTP or gRPC.
+pub static PROTOCOL: Leaf = Leaf::new(
+    "protocol",
+    Kind::Choice(words::<OtlpProtocol>),
+    "How OTLP is carried.",
+)
+.default("http");
+
+/// The compression of requests.
+pub static COMPRESSION: Leaf = Leaf::new(
+    "compression",
+    Kind::Choice(words::<OtlpCompression>),
+    "Compression of requests.",
+)
+.default("none")
+.since(ClusterVersion::V16);
+
+/// The time limit of a request.
+pub static TIMEOUT: Leaf = Leaf::new(
+    "timeout",
+    Kind::number(1, 60),
+    "Time after which an unanswered request is retried.",
+)
+.default("5")
+.unit("s")
+.since(ClusterVersion::V16);
+
+/// The signals to export.
+pub static EXPORT_METRICS: Leaf = signal("export-metrics", "Whether to send metrics.");
+/// See [`EXPORT_METRICS`].
+pub static EXPORT_TRACES: Leaf = signal("export-traces", "Whether to send traces.");
+/// See [`EXPORT_METRICS`].
+pub static EXPORT_LOGS: Leaf = signal("export-logs", "Whether to send events and session records.");
+
+const fn signal(name: &'static str, help: &'static str) -> Leaf {
+    Leaf::new(name, Kind::Flag, help)
+        .default("true")
+        .since(ClusterVersion::V16)
+}
+
+/// The interval between metric exports.
+pub static INTERVAL: Leaf = Leaf::new(
+    "metrics-interval",
+    Kind::number(1, 3_600),
+    "Interval between metric exports.",
+)
+.default("15")
+.unit("s");
+
+/// The trusted CA certificates.
+pub static CA_FILE: Leaf = Leaf::new(
+    "ca-file",
+    Kind::Text,
+    "The file on each node with the CA certificates trusted for an https collector.",
+)
+.default("/etc/ssl/certs/ca-certificates.crt");
+
+/// The client's certificate.
+pub static CERTIFICATE_FILE: Leaf = Leaf::new(
+    "client-certificate-file",
+    Kind::Text,
+    "The PEM file on each node with the certificate chain to present to an https collector.",
+)
+.since(ClusterVersion::V16);
+
+/// The client's key.
+pub static KEY_FILE: Leaf = Leaf::new(
+    "client-key-file",
+    Kind::Text,
+    "The PEM file with the client certificate's key, if the certificate's file lacks it.",
+)
+.since(ClusterVersion::V16);
+
+/// Key of a header.
+pub static HEADER_NAME: Leaf = Leaf::new(
+    "name",
+    Kind::Name,
+    "The header's name, such as authorization.",
+);
+
+/// A header's value.
+pub static HEADER_SECRET: Leaf = Leaf::new(
+    "secret",
+    Kind::Credential,
+    "The header's value, which is never shown. Quote it if it has spaces.",
+)
+.required();
+
+/// A request header.
+pub static HEADER: Branch = Branch {
+    name: "header",
+    keys: &[&HEADER_NAME],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&HEADER_SECRET)],
+    since: ClusterVersion::V16,
+    help: "An HTTP header or gRPC metadata entry of every request.",
+};
+
+/// Key of a resource attribute.
+pub static ATTRIBUTE_NAME: Leaf = Leaf::new(
+    "name",
+    Kind::DottedName,
+    "The attribute's name, such as deployment.environment.name.",
+);
+
+/// A resource attribute's value.
+pub static ATTRIBUTE_VALUE: Leaf =
+    Leaf::new("value", Kind::Text, "The attribute's value.").required();
+
+/// A resource attribute.
+pub static ATTRIBUTE: Branch = Branch {
+    name: "resource-attribute",
+    keys: &[&ATTRIBUTE_NAME],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&ATTRIBUTE_VALUE),
+    ],
+    since: ClusterVersion::V16,
+    help: "An attribute of all telemetry. It replaces a built-in one of the same name.",
+};
+
+/// The export.
+pub static OPENTELEMETRY: Branch = Branch {
+    name: "opentelemetry",
+    keys: &[],
+    items: &[
+        Item::Leaf(&ENDPOINT),
+        Item::Leaf(&PROTOCOL),
+        Item::Leaf(&COMPRESSION),
+        Item::Leaf(&TIMEOUT),
+        Item::Leaf(&EXPORT_METRICS),
+        Item::Leaf(&EXPORT_TRACES),
+        Item::Leaf(&EXPORT_LOGS),
+        Item::Leaf(&INTERVAL),
+        Item::Leaf(&CA_FILE),
+        Item::Leaf(&CERTIFICATE_FILE),
+        Item::Leaf(&KEY_FILE),
+        Item::Branch(&HEADER),
+        Item::Branch(&ATTRIBUTE),
+    ],
+    since: ClusterVersion::V13,
+    help: "Each node sends its metrics, traces and events to a collector.",
+};

@@ -1,0 +1,41 @@
+//! Builds the settings of the OpenTelemetry export.
+
+use core::time::Duration;
+
+use super::authority::each;
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::schema::metrics::SYSTEM;
+use crate::schema::{Leaf, telemetry as schema};
+use crate::valid::{Collector, Secret};
+use crate::value::Value;
+
+pub(super) fn collector(router: &Block) -> Result<Option<Collector>, Problem> {
+    let Some(block) = router.within(&SYSTEM).block(&schema::OPENTELEMETRY) else {
+        return Ok(None);
+    };
+    Ok(Some(Collector {
+        endpoint: block.get(&schema::ENDPOINT)?,
+        protocol: explicit(block, &schema::PROTOCOL)?,
+        compression: explicit(block, &schema::COMPRESSION)?,
+        timeout: explicit(block, &schema::TIMEOUT)?.map(Duration::from_secs),
+        metrics: explicit(block, &schema::EXPORT_METRICS)?,
+        traces: explicit(block, &schema::EXPORT_TRACES)?,
+        logs: explicit(block, &schema::EXPORT_LOGS)?,
+        interval: explicit(block, &schema::INTERVAL)?.map(Duration::from_secs),
+        ca_file: explicit(block, &schema::CA_FILE)?,
+        certificate_file: block.find(&schema::CERTIFICATE_FILE)?,
+        key_file: block.find(&schema::KEY_FILE)?,
+        headers: each(block.blocks(&schema::HEADER), |it| {
+            Ok((it.key().to_owned(), Secret(it.get(&schema::HEADER_SECRET)?)))
+        })?,
+        attributes: each(block.blocks(&schema::ATTRIBUTE), |it| {
+            Ok((it.key().to_owned(), it.get(&schema::ATTRIBUTE_VALUE)?))
+        })?,
+    }))
+}
+
+/// The value of `leaf`, without its default.
+fn explicit<T: Value>(block: &Block, leaf: &'static Leaf) -> Result<Option<T>, Problem> {
+    block.has(leaf).then(|| block.get(leaf)).transpose()
+}

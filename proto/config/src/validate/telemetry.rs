@@ -1,0 +1,140 @@
+//! Validates the OpenTelemetry export.
+
+use std::collections::BTreeSet;
+
+use types::ClusterVersion;
+
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::Kind;
+use crate::schema::metrics::SYSTEM;
+use crate::schema::telemetry::{
+    ATTRIBUTE, CERTIFICATE_FILE, ENDPOINT, HEADER, KEY_FILE, OPENTELEMETRY,
+};
+
+/// The most headers, and the most resource attributes.
+const MAX_ENTRIES: usize = 32;
+
+pub(super) fn check(router: &Block, findings: &mut Findings) {
+    let Some(block) = router.within(&SYSTEM).block(&OPENTELEMETRY) else {
+        return;
+    };
+    if let Some(endpoint) = block.peek::<String>(&ENDPOINT) {
+        check_endpoint(block, &endpoint, findings);
+    }
+    if block.has(&KEY_FILE) && !block.has(&CERTIFICATE_FILE) {
+        findings.error(block.blame(
+            &KEY_FILE,
+            "the key has no certificate",
+            "add client-certificate-file",
+        ));
+    }
+    for list in [&HEADER, &ATTRIBUTE] {
+        if let Some(entry) = block.blocks(list).nth(MAX_ENTRIES) {
+            findings.error(entry.complain(
+                format!("the list has more than {MAX_ENTRIES} entries"),
+                "delete some",
+            ));
+        }
+    }
+    let mut names = BTreeSet::new();
+    for header in block.blocks(&HEADER) {
+        if types::otlp::is_reserved_header(header.key()) {
+            findings.error(header.complain("the exporter controls this header", "delete it"));
+        } else if !names.insert(header.key().to_ascii_lowercase()) {
+            findings.error(header.complain(
+                "another header differs only in letter case",
+                "delete one of them",
+            ));
+        }
+    }
+    for attribute in block.blocks(&ATTRIBUTE) {
+        if attribute.key().starts_with("tandem.") || attribute.key() == "service.instance.id" {
+            findings.error(attribute.complain(
+                "the name is reserved for identifying the node",
+                "choose another name",
+            ));
+        }
+    }
+}
+
+fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
+    if Kind::Origin.check(endpoint).is_err() {
+        findings.requires(ClusterVersion::V16, block, "a path in the endpoint");
+    }
+    for suffix in ["/v1/metrics", "/v1/traces", "/v1/logs"] {
+        if let Some(base) = endpoint.trim_end_matches('/').strip_suffix(suffix) {
+            findings.error(block.blame(
+                &ENDPOINT,
+                format!("the exporter appends {suffix}"),
+                format!("type {base}"),
+            ));
+        }
+    }
+    if endpoint.starts_with("http://") {
+        if block.has(&CERTIFICATE_FILE) {
+            findings.error(block.blame(&ENDPOINT, "a client certificate needs TLS", "use https"));
+        } else if block.block(&HEADER).is_some() {
+            findings.warning(block.blame(
+                &ENDPOINT,
+                "the headers are sent unencrypted",
+                "use https",
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn site(lines: &[&str]) -> String {
+        let prefix = "\nconfig authority router pair system opentelemetry ";
+        [
+            include_str!("../../examples/site.conf"),
+            &lines.join(prefix),
+        ]
+        .join(prefix)
+    }
+
+    #[test]
+    fn a_path_needs_cluster_version_16() {
+        let needs = |line| {
+            crate::parse(&site(&[line]))
+                .unwrap()
+                .newer_than(ClusterVersion::V15)
+                .is_some()
+        };
+        assert!(!needs("endpoint http://192.0.2.50:4318"));
+        assert!(needs("endpoint http://192.0.2.50:4318/"));
+        assert!(needs("endpoint https://[2001:db8::1]/api/v1/otlp"));
+    }
+
+    #[test]
+    fn settings_that_cannot_work_are_refused() {
+        let https = "endpoint https://192.0.2.50/otlp";
+        let cases: [(&[&str], &str); 8] = [
+            (&["endpoint https://192.0.2.50/v1/logs"], "appends"),
+            (&["endpoint https://192.0.2.50/a?b"], "URL"),
+            (&["endpoint https://me@192.0.2.50/"], "URL"),
+            (
+                &["endpoint http://192.0.2.50", "client-certificate-file /c"],
+                "TLS",
+            ),
+            (&[https, "client-key-file /k"], "no certificate"),
+            (&[https, "header Content-Type secret x"], "controls"),
+            (
+                &[https, "header a secret x", "header A secret y"],
+                "letter case",
+            ),
+            (
+                &[https, "resource-attribute service.instance.id value x"],
+                "reserved",
+            ),
+        ];
+        for (lines, expected) in cases {
+            let problems = format!("{:?}", crate::check(&site(lines)).err());
+            assert!(problems.contains(expected), "{lines:?}: {problems}");
+        }
+    }
+}

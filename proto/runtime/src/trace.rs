@@ -1,0 +1,55 @@
+//! Passes trace context between processes, for crates that know `tracing` but not OpenTelemetry.
+
+use std::any::Any;
+use std::sync::OnceLock;
+
+/// The `tracing` target of exported spans. They do not appear in the log.
+pub const TARGET: &str = "otel";
+
+static PROPAGATOR: OnceLock<Propagator> = OnceLock::new();
+
+/// Identifies a span to another task or process. The fields are W3C `traceparent` values, or empty.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct TraceContext {
+    /// The span itself.
+    pub parent: String,
+    /// The `config.commit` span above it.
+    pub commit: String,
+}
+
+/// Access to the tracer's context on the current thread.
+#[derive(Clone, Copy, Debug)]
+pub struct Propagator {
+    /// Returns the context of the entered span.
+    pub current: fn() -> Option<TraceContext>,
+    /// Makes a context current until the returned guard is dropped.
+    pub attach: fn(&TraceContext) -> Box<dyn Any>,
+}
+
+impl Propagator {
+    /// Makes this the process's propagator, unless it has one.
+    pub fn install(self) {
+        PROPAGATOR.get_or_init(|| self);
+    }
+}
+
+impl TraceContext {
+    /// The context of the entered span, if there is one.
+    pub fn current() -> Option<Self> {
+        (PROPAGATOR.get()?.current)()
+    }
+
+    /// The context in a client's `traceparent` header.
+    pub fn from_header(traceparent: Option<&str>) -> Self {
+        Self {
+            parent: traceparent.unwrap_or_default().to_owned(),
+            commit: String::new(),
+        }
+    }
+
+    /// Runs `create`, whose span becomes a child of this context, or a root if the context is invalid.
+    pub fn child<T>(&self, create: impl FnOnce() -> T) -> T {
+        let _guard = PROPAGATOR.get().map(|it| (it.attach)(self));
+        create()
+    }
+}
