@@ -24,6 +24,14 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("a_collector_gets_one_trace_of_both_nodes", |it| {
         run(it, "collector")
     }),
+    Case::new("otlp_authenticates_retries_and_traces_commits", |it| {
+        run(it, "otlp")
+    }),
+    Case::new(
+        "alert_rules_and_dashboard_work_with_scraped_metrics",
+        |it| run(it, "prometheus_scrape"),
+    ),
+    Case::new("prometheus_receives_otlp", |it| run(it, "prometheus_otlp")).slow(),
     Case::new(
         "rest_is_what_its_description_says_and_lets_each_role_do_its_own",
         |it| run(it, "rest"),
@@ -141,6 +149,12 @@ fn follow(
         ("pid", _) => return Ok(pair.process_id(member)?.to_string()),
         ("start", _) => pair.start(member)?,
         ("start-adrift", _) => pair.start_by(member, adrift(&pair.home(member))?)?,
+        ("start-with-environment", _) => {
+            let variables = std::fs::read_to_string(pair.home(member).join("environment"))?;
+            let mut command = Command::new(program());
+            command.envs(variables.lines().filter_map(|line| line.split_once('=')));
+            pair.start_by(member, command)?;
+        }
         ("start-previous", _) => pair.start_by(member, Command::new(release::program()?))?,
         ("hasten", Member::Witness) => {
             *fast_clock = Some(FastClockServer::start(pair.host(member), pair.directory())?);
