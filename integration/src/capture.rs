@@ -45,6 +45,21 @@ impl Capture {
         Ok(())
     }
 
+    /// The bytes of the frames that have been written so far.
+    pub fn frames(&self) -> Result<Vec<Vec<u8>>> {
+        const ENHANCED_PACKET_BLOCK: usize = 6;
+        let file = std::fs::read(&self.file)?;
+        let word =
+            |at: usize| usize::try_from(u32::from_ne_bytes(*file.get(at..)?.first_chunk()?)).ok();
+        let blocks = std::iter::successors(Some(0_usize), |at| {
+            Some(at + word(at + 4).filter(|it| *it > 0)?)
+        });
+        let packets = blocks.filter(|at| word(*at) == Some(ENHANCED_PACKET_BLOCK));
+        Ok(packets
+            .filter_map(|at| Some(file.get(at + 28..at + 28 + word(at + 20)?)?.to_vec()))
+            .collect())
+    }
+
     /// Ends the capture; the file stays.
     pub fn stop(mut self) -> Result<Self> {
         kill(

@@ -8,7 +8,10 @@
 //! BFD, because the waypoint address moves with the active role.
 
 mod counters;
+pub(crate) mod inventory;
 pub(crate) mod move_window;
+mod path_mtu;
+pub(crate) mod replay;
 mod restart;
 
 use std::net::IpAddr;
@@ -42,6 +45,9 @@ pub struct KnownPath {
     pub state: PathState,
     /// What has happened on it.
     pub tally: Arc<PathCounters>,
+    pub(crate) mtu: Arc<path_mtu::PathMtu>,
+    /// Shared by all paths to the peer.
+    pub(crate) replay: Arc<replay::ReplayGuard>,
 }
 
 impl Peers {
@@ -54,8 +60,22 @@ impl Peers {
     pub(crate) fn losses(&self) -> impl Iterator<Item = Instant> {
         let paths = self.paths.iter();
         paths
-            .flat_map(|it| [it.state.lost_at, it.state.remapped_at])
+            .flat_map(|it| {
+                [
+                    it.state.lost_at,
+                    it.state.remapped_at,
+                    it.state.taken_over_at,
+                ]
+            })
             .flatten()
+    }
+
+    /// The shortest keepalive interval that any session may have.
+    pub(crate) fn keepalive(&self) -> Option<core::time::Duration> {
+        self.paths
+            .iter()
+            .filter_map(|it| it.keepalive(!self.plan.encrypted.is_empty()))
+            .min()
     }
 
     /// The paths that end at the address `local` of `interface`.
@@ -98,6 +118,16 @@ impl KnownPath {
     /// Whether the peer sees our hellos come from where they leave.
     pub(crate) fn is_direct(&self) -> bool {
         self.state.observed == Some(Endpoint::new(self.plan.local, PORT))
+    }
+
+    /// The keepalive interval of a session in UDP. An encrypted one needs it without a NAT too, because a firewall takes
+    /// its idle TCP connection for UDP.
+    pub(crate) fn keepalive(&self, is_encrypted: bool) -> Option<core::time::Duration> {
+        self.plan.keepalive.filter(|_| {
+            self.state.takes_checks()
+                && self.state.status != Status::Down
+                && (is_encrypted || !self.is_direct())
+        })
     }
 
     /// Whether the peer is at this address, or is said to be.

@@ -72,7 +72,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Err(DropReason::UnsupportedProtocol);
             }
             self.check_limits(key)?;
-            self.wire_to_peer(interface, key, preference)?
+            self.wire_to_peer(interface, key, preference, self.encrypts(verdict.service))?
         } else {
             if matches!(path, Err(DropReason::NoRoute)) {
                 self.send_icmp_error(packet, Cause::NoRoute);

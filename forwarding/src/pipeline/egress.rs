@@ -74,6 +74,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         let leaving = session.outgoing(hit.direction);
         let hop = session.hop(hit.direction);
         let is_peered = session.peered().is_some();
+        if session.is_encrypted() {
+            return self.send_encrypted(packet, hit, segment);
+        }
+        // A commit has enabled encryption, and revalidation has not ended this session yet.
+        if is_peered && self.encrypts(session.service()) {
+            return Err(DropReason::EncryptionMismatch);
+        }
         if is_peered && self.sends_only_the_copy(packet, hit, hop)? {
             return Ok(self.has_gone(packet, hit, segment, None));
         }
@@ -285,7 +292,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
 /// Keeps equal identifications of different inside hosts apart after translation (RFC 6864 §5.3.1). The offset is unique
 /// within a /16, and the same for all fragments and on both nodes.
-const fn identification_offset(inside: std::net::Ipv4Addr) -> u16 {
+pub(super) const fn identification_offset(inside: std::net::Ipv4Addr) -> u16 {
     let [a, b, c, d] = inside.octets();
     u16::from_be_bytes([a ^ c, b ^ d]).wrapping_mul(0x9e37)
 }

@@ -191,6 +191,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             .table
             .get(hit.slot)
             .ok_or(DropReason::UnsolicitedIcmp)?;
+        if session.is_encrypted() {
+            return self.encrypted_icmp_error(packet, hit, error.kind);
+        }
         let FlowKey { src, dst, protocol } = session.outgoing(hit.direction);
         // An echo travels to a peer in UDP, and what is said of the one is not true of the other.
         if protocol != key.protocol {

@@ -29,12 +29,16 @@ impl Shard {
         let before = std::mem::replace(&mut self.env.peers, Arc::clone(&peers));
         drop(peers);
         let (peers, now) = (&self.env.peers, self.env.now);
+        if self.state.svr.inventory.start(peers) {
+            self.state.svr.watch = Some((0, now));
+        }
         if peers.losses().ne(before.losses()) {
             self.state.svr.keep_watch(now);
             self.state.svr.watch = Some((0, now));
         }
-        if !peers.paths.is_empty() && peers.plan.recovery.timeout().is_some() {
-            self.state.svr.watch.get_or_insert((0, now));
+        if let Some(pause) = monitor_pause(peers) {
+            let (_, due) = self.state.svr.watch.get_or_insert((0, now));
+            *due = (*due).min(now + pause);
         }
         if self.is_other_choice(&before) {
             self.revalidate_all();
@@ -81,14 +85,17 @@ impl Shard {
         let mut pipeline = self.pipeline(out);
         let said = (next..until).filter(|place| pipeline.watch(*place));
         let said = u32::try_from(said.count()).unwrap_or(u32::MAX);
+        if until == places {
+            pipeline.finish_inventory();
+        }
         self.state.evict_offloaded(out);
-        let peers = &self.env.peers;
-        let always = !peers.paths.is_empty() && peers.plan.recovery.timeout().is_some();
         let svr = &mut self.state.svr;
         svr.watch = if until < places {
             Some((until, now + PACE * said))
+        } else if now < svr.watches_until || svr.inventory.holds_lists() {
+            Some((0, now + ROUND))
         } else {
-            (always || now < svr.watches_until).then_some((0, now + ROUND))
+            monitor_pause(&self.env.peers).map(|pause| (0, now + pause))
         };
     }
 
@@ -99,4 +106,12 @@ impl Shard {
         let watch = svr.watch.map(|(_, due)| due);
         paths.chain(watch).chain(svr.early.next_deadline()).min()
     }
+}
+
+/// The time between passes over the table while no session awaits an answer; `None` if none are needed.
+fn monitor_pause(peers: &Peers) -> Option<Duration> {
+    if !peers.paths.is_empty() && peers.plan.recovery.timeout().is_some() {
+        return Some(ROUND);
+    }
+    peers.keepalive().map(|interval| ROUND.max(interval / 10))
 }

@@ -41,6 +41,8 @@ pub struct Shared {
     pub peers: ArcSwap<Peers>,
     /// Tells this start from all others, for peers.
     pub(crate) boot: u64,
+    /// The largest lead of the wall clock over the monotonic clock so far.
+    pub(crate) clock_lead_ms: AtomicU64,
     /// Whose sessions it has from before it got the role.
     pub(crate) inherited_peers: InheritedPeers,
     /// Subscribers and rate limits of local services.
@@ -90,6 +92,7 @@ impl Shared {
             routing: ArcSwap::default(),
             peers: ArcSwap::default(),
             boot: rand::random(),
+            clock_lead_ms: AtomicU64::new(0),
             inherited_peers: InheritedPeers::default(),
             punt: Arc::default(),
             punt_queues: ArcSwap::default(),

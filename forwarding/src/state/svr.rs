@@ -1,5 +1,6 @@
 //! Per-shard secure vector routing state: path machines, waypoint ports and request rate limits.
 
+use core::sync::atomic::Ordering;
 use core::time::Duration;
 use std::net::IpAddr;
 
@@ -9,7 +10,9 @@ use svr::waypoint::Ports;
 use types::bfd::Control;
 use types::{FlowKey, Giid, Instant, Name, NodeId};
 
+use super::env::Env;
 use super::svr_reorder::ReorderQueue;
+use crate::peers::inventory::Inventory;
 use crate::peers::move_window::MoveWindow;
 use crate::state::limiter::Limiter;
 
@@ -34,6 +37,11 @@ pub(crate) struct SvrState {
     pub(crate) payload: Vec<u8>,
     /// Where attributes are decrypted.
     pub(crate) clear: Vec<u8>,
+    /// A frame before encryption or after decryption.
+    pub(crate) inner: Vec<u8>,
+    /// An encrypted packet.
+    pub(crate) sealed: Vec<u8>,
+    pub(crate) inventory: Inventory,
     sent_us: u64,
     /// Hashes of flows that were asked about, and when; each has one place.
     asked: Vec<(u64, Instant)>,
@@ -54,6 +62,9 @@ impl SvrState {
             moves: MoveWindow::default(),
             payload: Vec::new(),
             clear: Vec::new(),
+            inner: Vec::new(),
+            sealed: Vec::new(),
+            inventory: Inventory::default(),
             sent_us: 0,
             asked: Vec::new(),
             hasher: RandomState::with_seeds(seed, 1, 2, 3),
@@ -64,7 +75,16 @@ impl SvrState {
     }
 
     /// The time for the next signed word: that of the clock, and later than the last one.
-    pub(crate) fn stamp(&mut self, unix_ms: u64) -> u64 {
+    pub(crate) fn stamp(&mut self, env: &Env) -> u64 {
+        // The peer compares all shards' times with the hellos, so none follows the clock back by more than a second.
+        let now_ms = env.now.as_nanos() / 1_000_000;
+        let lead_ms = env.shared.clock_lead_ms.load(Ordering::Relaxed);
+        if env.unix_ms > now_ms + lead_ms {
+            env.shared
+                .clock_lead_ms
+                .fetch_max(env.unix_ms - now_ms, Ordering::Relaxed);
+        }
+        let unix_ms = env.unix_ms.max((now_ms + lead_ms).saturating_sub(1_000));
         self.sent_us = (self.sent_us + 1).max(unix_ms.saturating_mul(1_000));
         self.sent_us
     }
@@ -92,6 +112,7 @@ impl SvrState {
     /// Some session waits for an answer.
     pub(crate) fn keep_watch(&mut self, now: Instant) {
         self.watches_until = now + MONITOR_HOLD_TIME;
-        self.watch.get_or_insert((0, now + ROUND));
+        let (_, due) = self.watch.get_or_insert((0, now + ROUND));
+        *due = (*due).min(now + ROUND);
     }
 }

@@ -134,6 +134,7 @@ pub struct Dialogue {
     contexts: Option<(u8, Instant)>,
     /// Until then no packet is made.
     quiet_until: Instant,
+    keepalive_at: Instant,
 }
 
 impl Dialogue {
@@ -151,6 +152,7 @@ impl Dialogue {
             last_word: None,
             contexts: None,
             quiet_until: now,
+            keepalive_at: now,
         }
     }
 
@@ -184,6 +186,15 @@ impl Dialogue {
         let is_news = self.would_be_news(stamp);
         self.last_word = self.last_word.max(Some(stamp));
         is_news
+    }
+
+    /// Returns whether a NAT keepalive is due, and if so starts the next `interval`.
+    pub fn take_keepalive(&mut self, interval: Duration, now: Instant) -> bool {
+        let is_due = self.keepalive_at + interval <= now;
+        if is_due {
+            self.keepalive_at = now;
+        }
+        is_due
     }
 
     /// One step.

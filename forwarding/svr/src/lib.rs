@@ -10,6 +10,7 @@
 //! authenticates it, and [`Sequence`] numbers duplicated packets. The protocol is specified in
 //! docs/protocol/svr-metadata.md.
 
+mod cipher;
 pub mod dialogue;
 mod hole_punch;
 mod link_test;
@@ -20,6 +21,7 @@ mod security;
 mod sequence;
 pub mod waypoint;
 
+pub use cipher::Cipher;
 pub use dialogue::Dialogue;
 pub use link_test::Quality;
 pub use path::{PathState, PeerPath, Status};

@@ -70,6 +70,8 @@ pub struct PathState {
     pub met_at: Instant,
     /// When it was last found to have lost its sessions.
     pub lost_at: Option<Instant>,
+    /// When its other node last took over, if that node lists the sessions that it holds.
+    pub taken_over_at: Option<Instant>,
     /// When its hellos last began to come from another port: a NAT on the way has forgotten its mappings.
     pub remapped_at: Option<Instant>,
     /// `None` before the first link test.
@@ -265,6 +267,8 @@ impl PeerPath {
                 former.cluster == hello.speaker.cluster && former.node != hello.speaker.node;
             if hello.anew.is_some() || !is_heir {
                 self.state.lost_at = Some(now);
+            } else if hello.capabilities.has(Capabilities::INVENTORY) {
+                self.state.taken_over_at = Some(now);
             }
             self.bfd = session(&self.plan, self.discriminator, now);
             if self.state.status == Status::Up {
@@ -338,6 +342,12 @@ impl PathState {
         self.capabilities.has(Capabilities::HEALTH_CHECK)
     }
 
+    /// Whether the peer supports encrypted sessions, or has sent no hello yet.
+    pub fn may_encrypt(&self) -> bool {
+        self.capabilities == Capabilities::default()
+            || self.capabilities.has(Capabilities::ENCRYPTION)
+    }
+
     /// Of a path that nobody has looked at yet.
     pub fn unknown(plan: &PathPlan, now: Instant) -> Self {
         Self {
@@ -348,6 +358,7 @@ impl PathState {
             capabilities: Capabilities::default(),
             met_at: now,
             lost_at: None,
+            taken_over_at: None,
             remapped_at: None,
             quality: None,
         }

@@ -2,10 +2,12 @@
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use types::{Giid, Name};
+use wire::svr::payload::Secret;
 
 use crate::security::Security;
 
@@ -20,6 +22,8 @@ pub struct Plan {
     pub recovery: Recovery,
     /// One for each adjacency.
     pub paths: Vec<Arc<PathPlan>>,
+    /// The services whose payload is encrypted, with their secrets. The first secret encrypts.
+    pub encrypted: BTreeMap<Name, Arc<[Secret]>>,
 }
 
 impl Default for Plan {
@@ -29,6 +33,7 @@ impl Default for Plan {
             router: Name::from("unnamed"),
             recovery: Recovery::PacketBased,
             paths: Vec::new(),
+            encrypted: BTreeMap::new(),
         }
     }
 }
@@ -77,6 +82,8 @@ pub struct PathPlan {
     pub ports: RangeInclusive<u16>,
     /// Sessions that this router opens on it at most.
     pub max_waypoints: usize,
+    /// The interval of the keepalives of a session.
+    pub keepalive: Option<Duration>,
     /// How it is watched.
     pub timers: Timers,
     /// What is known to both ends.

@@ -63,6 +63,15 @@ impl Security {
         Ok((attributes.map_err(|_| DropReason::MetadataMalformed)?, data))
     }
 
+    /// The replay horizon of a node that becomes active at `unix_ms`, until a hello shows the peer's clock.
+    pub const fn first_horizon_us(&self, unix_ms: u64) -> u64 {
+        if self.is_time_based {
+            unix_ms.saturating_mul(1_000)
+        } else {
+            u64::MAX
+        }
+    }
+
     fn period(&self, unix_ms: u64) -> Option<Period> {
         self.is_time_based.then(|| Period::of(unix_ms))
     }

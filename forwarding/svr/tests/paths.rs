@@ -209,6 +209,7 @@ fn plan(vector: &str) -> PathPlan {
             test_interval: ms(2_000),
             test_length: 10,
         },
+        keepalive: None,
         security: Arc::new(Security {
             name: "any".into(),
             keys: Vec::new(),

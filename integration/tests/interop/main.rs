@@ -10,6 +10,7 @@ mod observe;
 mod onlookers;
 mod peers;
 mod protocols;
+mod svr_encryption;
 mod svr_peers;
 
 use std::process::ExitCode;
@@ -45,6 +46,7 @@ const SUITES: &[Suite] = &[
     ("protocols", protocols::CASES),
     ("office", gateway::office::CASES),
     ("dhcp", dhcp::CASES),
+    ("svr_encryption", svr_encryption::CASES),
     ("svr_peers", svr_peers::CASES),
     ("peers", peers::CASES),
     ("differential", gateway::differential::CASES),

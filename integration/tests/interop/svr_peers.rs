@@ -41,7 +41,7 @@ fn start_behind(sandbox: &Sandbox, rules: &str, recovery: &'static str) -> Resul
     })
 }
 
-fn run(host: &Host, name: &str, argument: &str) -> Result<()> {
+pub(crate) fn run(host: &Host, name: &str, argument: &str) -> Result<()> {
     let mut command = Command::new(program(name)?);
     command.arg(argument);
     ensure!(

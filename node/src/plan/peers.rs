@@ -7,6 +7,7 @@ use config::valid::{
 };
 use types::Name;
 use wire::svr::Key;
+use wire::svr::payload::Secret;
 
 /// The paths of `node`.
 pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> svr::Plan {
@@ -28,6 +29,16 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
             SessionRecovery::InactivityBased(timeout) => svr::Recovery::InactivityBased(timeout),
         },
         paths: adjacencies.filter_map(path).collect(),
+        encrypted: authority
+            .services
+            .iter()
+            .filter_map(|it| {
+                Some((
+                    it.name.clone(),
+                    payload_secrets(authority, it.security.as_ref()?),
+                ))
+            })
+            .collect(),
     }
 }
 
@@ -58,6 +69,15 @@ pub(super) fn preference(
     }
 }
 
+/// An undefined policy gives no secret, which blocks its services.
+fn payload_secrets(authority: &Authority, policy: &Name) -> Arc<[Secret]> {
+    let named = authority.securities.iter().filter(|it| it.name == *policy);
+    named
+        .flat_map(|it| &it.keys)
+        .map(|(_, secret)| Secret::new(&secret.0))
+        .collect()
+}
+
 fn security(from: &Security) -> Arc<svr::Security> {
     let keys = from.keys.iter();
     Arc::new(svr::Security {
@@ -82,6 +102,7 @@ fn path(from: &Adjacency, security: Arc<svr::Security>) -> svr::PathPlan {
         cost: from.cost,
         ports: from.ports.clone(),
         max_waypoints: from.max_waypoints as usize,
+        keepalive: Some(from.nat_keepalive).filter(|it| !it.is_zero()),
         timers: svr::Timers {
             desired_min_tx: from.bfd.desired_tx_interval,
             required_min_rx: from.bfd.required_min_rx_interval,

@@ -40,6 +40,7 @@ pub(crate) fn session() -> SessionRecord {
     record.reverse.src = Endpoint::new([198, 51, 100, 2].into(), 31_337);
     record.reverse.dst.port = 16_400;
     record.peering = Some(Box::new(Peering {
+        encrypted: false,
         end: End::Initiator,
         peer: "hub".into(),
         uuid: 0x6f1c_2d3e_4a5b_4c7d_8e9f_a0b1_c2d3_e4f5,

@@ -30,6 +30,19 @@ pub struct Peering {
     pub far: Option<Far>,
     /// The path on which its packets go once more, as the initiator has chosen it; `None` without packet duplication.
     pub second: Option<PathId>,
+    /// Its packets are encrypted between the routers.
+    pub encrypted: bool,
+}
+
+impl Peering {
+    /// The protocol of its packets between the waypoints.
+    pub fn transport(&self) -> Protocol {
+        if self.context.protocol == Protocol::TCP && !self.encrypted {
+            Protocol::TCP
+        } else {
+            Protocol::UDP
+        }
+    }
 }
 
 /// A peer path's identifier, the same on both routers.

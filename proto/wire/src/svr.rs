@@ -9,6 +9,7 @@
 mod attributes;
 mod header;
 mod key;
+pub mod payload;
 mod tlv;
 
 use types::Protocol;

@@ -129,6 +129,7 @@ fn peering() -> impl Strategy<Value = Peering> {
         moves,
         far,
         second: second.map(types::peering::PathId),
+        encrypted: uuid % 2 == 1,
     })
 }
 

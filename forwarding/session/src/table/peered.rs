@@ -4,7 +4,7 @@
 //! metadata is being exchanged.
 
 use svr::dialogue::{Event, State, Step};
-use svr::{Dialogue, Sequence};
+use svr::{Cipher, Dialogue, Sequence};
 use types::peering::View;
 use types::{Direction, End, FlowKey, Instant, Peering};
 
@@ -19,6 +19,8 @@ pub struct Peered {
     pub dialogue: Dialogue,
     /// From the first packet on that goes two ways.
     sequence: Option<Box<Sequence>>,
+    /// From the first encrypted packet on.
+    pub(super) cipher: Option<Box<Cipher>>,
 }
 
 impl Peered {
@@ -27,6 +29,7 @@ impl Peered {
             dialogue: Dialogue::new(peering.end, peering.far.is_some(), now),
             peering,
             sequence: None,
+            cipher: None,
         }
     }
 }
@@ -62,11 +65,17 @@ impl Session {
             .is_some_and(|it| it.peering.far.is_some() && is_beyond(it))
     }
 
+    /// Whether its packets are encrypted between the routers.
+    pub fn is_encrypted(&self) -> bool {
+        self.peered().is_some_and(|it| it.peering.encrypted)
+    }
+
     /// Whether its packets keep their length.
     pub(super) fn is_plain(&self) -> bool {
         let peered = self.peered();
         peered.is_none_or(|it| {
             it.dialogue.is_quiet()
+                && !it.peering.encrypted
                 && it.peering.second.is_none()
                 && !it.peering.context.protocol.is_icmp()
         })
@@ -105,6 +114,22 @@ impl Table {
         Some(peered.sequence.get_or_insert_default())
     }
 
+    /// The keys of a session, if it is encrypted.
+    pub fn cipher(&mut self, slot: Slot) -> Option<&mut Cipher> {
+        let peered = self
+            .sessions
+            .get_mut(slot.0)?
+            .peered
+            .as_mut()
+            .filter(|it| it.peering.encrypted)?;
+        let (uuid, end) = (peered.peering.uuid, peered.peering.end);
+        Some(
+            peered
+                .cipher
+                .get_or_insert_with(|| Box::new(Cipher::new(uuid, end))),
+        )
+    }
+
     /// Changes what is replicated of a session's peering.
     pub fn amend(&mut self, slot: Slot, change: impl FnOnce(&mut Peering)) {
         let session = self.sessions.get_mut(slot.0);
@@ -126,10 +151,7 @@ impl Table {
             return false;
         };
         let direction = peering.end.from_peer();
-        let (old, new) = (
-            session.key(direction),
-            view.arriving(peering.context.protocol),
-        );
+        let (old, new) = (session.key(direction), view.arriving(peering.transport()));
         if old == new && session.hops() == hops {
             return true;
         }

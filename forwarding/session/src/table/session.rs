@@ -406,12 +406,17 @@ impl Session {
     /// Takes a newer record with the same keys.
     pub(super) fn update(&mut self, record: SessionRecord, now: Instant) {
         let (forward, reverse, offloaded) = (self.forward, self.reverse, self.offloaded);
+        // The replay windows must outlive an update from the other node.
+        let cipher = self.peered.as_mut().and_then(|it| it.cipher.take());
         *self = Self {
             forward,
             reverse,
             offloaded,
             ..Self::replicated(record, now)
         };
+        if let Some(peered) = &mut self.peered {
+            peered.cipher = cipher;
+        }
     }
 
     /// The session's part of the digest; zero until it has been replicated.

@@ -2,7 +2,7 @@
 //!
 //! The local policy must also permit the tenant to use the service.
 
-use session::policy::{Ingress, Route, Verdict};
+use session::policy::{Ingress, Route, TransportEnforcement, Verdict};
 use session::table::{Hops, Session, Slot};
 use svr::dialogue::Say;
 use svr::waypoint::{Lane, Wayport};
@@ -42,8 +42,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_same = |slot: &Slot| {
             let known = self
                 .peered(*slot)
-                .map(|(_, it)| (it.uuid, it.end, it.context));
-            known == Some((told.peering.uuid, told.peering.end, told.peering.context))
+                .map(|(_, it)| (it.uuid, it.end, it.context, it.encrypted));
+            known
+                == Some((
+                    told.peering.uuid,
+                    told.peering.end,
+                    told.peering.context,
+                    told.peering.encrypted,
+                ))
         };
         if let Some(slot) = on
             .filter(is_same)
@@ -64,6 +70,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             End::Initiator => self.initiate_again(word, told).map(Some),
         };
         let slot = opened.inspect_err(|_| self.note_setup(protocol, false))?;
+        // An earlier instance of the session may have delivered what was sent before its context.
+        if let Some(cipher) = slot.and_then(|it| self.state.table.cipher(it)) {
+            cipher.refuse_until(word.stamp());
+        }
         if let Some(slot) = slot.filter(|_| word.vouches()) {
             word.path.tally.count(Count::Rebuilt);
             let idle = self
@@ -100,7 +110,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         let parts = || {
             let (end, context) = word.context()?;
             let view = word.view()?;
-            let arriving = view.arriving(context.protocol);
+            let peering = Peering {
+                end,
+                peer: word.path.plan.peer.clone(),
+                uuid: word.attributes.uuid?,
+                context,
+                moves: word.attributes.moves.unwrap_or_default(),
+                far: Some(word.far(end)?),
+                second: word.second(),
+                encrypted: word.attributes.encrypted,
+            };
+            let arriving = view.arriving(peering.transport());
             let is_echo = |protocol| context.protocol == protocol;
             let is_carried = matches!(context.protocol, Protocol::TCP | Protocol::UDP)
                 || is_echo(if context.src.ip.is_ipv4() {
@@ -114,15 +134,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 && view.own.ip.is_ipv4() == context.src.ip.is_ipv4()
                 && Wayport::new(view.wayport(end)).map(Wayport::lane) == Some(Lane::of(&context))
                 && Wayport::of_arriving(&arriving).map(Wayport::get) == word.header.wayport;
-            let peering = Peering {
-                end,
-                peer: word.path.plan.peer.clone(),
-                uuid: word.attributes.uuid?,
-                context,
-                moves: word.attributes.moves.unwrap_or_default(),
-                far: Some(word.far(end)?),
-                second: word.second(),
-            };
+
             fits.then_some((peering, view, arriving))
         };
         let (peering, view, arriving) = parts().ok_or(DropReason::MetadataMalformed)?;
@@ -232,12 +244,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let may = if has_been || word.vouches() {
             Ok(())
         } else {
-            self.check_mid_flow(
-                interface,
-                (packet, &word.key),
-                first,
-                (&verdict, Some(env.group_of(forward))),
-            )
+            self.check_opening((interface, packet), word, first, (&verdict, forward))
         };
         if let Err(reason) = may.and_then(|()| self.take_place(&reverse, word, &told)) {
             self.unmap_source(&context, source);
@@ -245,7 +252,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let wiring = Wiring {
             ingress: told.hop.interface,
-            forward: told.view.arriving(context.protocol),
+            forward: told.view.arriving(told.peering.transport()),
             reverse,
             hops: Hops {
                 forward,
@@ -254,6 +261,24 @@ impl<O: Outbox> Pipeline<'_, O> {
             peering: Some(Box::new(told.peering)),
         };
         self.establish(wiring, &verdict, first).map(Some)
+    }
+
+    /// Applies `transport-state-enforcement` to a session that is new to both routers.
+    fn check_opening(
+        &mut self,
+        (interface, packet): (&Interface, &Packet<'_>),
+        word: &VerifiedMetadata<'_>,
+        first: Option<session::Segment>,
+        (verdict, forward): (&Verdict<'_>, Hop),
+    ) -> Result<(), DropReason> {
+        let group = Some(self.env.group_of(forward));
+        let checked = self.check_mid_flow(interface, (packet, &word.key), first, (verdict, group));
+        if checked == Err(DropReason::MidFlowTcp)
+            && matches!(verdict.enforcement, TransportEnforcement::Reset)
+        {
+            self.reset_encrypted(packet, word, verdict.service);
+        }
+        checked
     }
 
     /// The initiator's half of a session of which the responder still has its own.
@@ -276,7 +301,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let wiring = Wiring {
             ingress: reverse.interface,
             forward: context,
-            reverse: told.view.arriving(context.protocol),
+            reverse: told.view.arriving(told.peering.transport()),
             hops: Hops {
                 forward: told.hop,
                 reverse,
@@ -303,6 +328,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let verdict = topology.plan.policy.classify(from, context)?;
         let is_meant = word.attributes.service == Some(verdict.service.as_str());
+        if is_meant && self.encrypts(verdict.service) != word.attributes.encrypted {
+            return Err(DropReason::EncryptionMismatch);
+        }
         let is_beyond = topology.own(context.dst.ip).is_none();
         (is_meant && is_beyond)
             .then_some(verdict)
@@ -385,7 +413,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         word: &VerifiedMetadata<'_>,
         but: Option<Slot>,
     ) -> Result<(), DropReason> {
-        let arriving = told.view.arriving(told.peering.context.protocol);
+        let arriving = told.view.arriving(told.peering.transport());
         let holder = self.state.table.lookup(&arriving);
         let Some(hit) = holder.filter(|hit| Some(hit.slot) != but) else {
             return Ok(());
@@ -409,8 +437,12 @@ fn first_segment(
     packet: &Packet<'_>,
     context: &FlowKey,
 ) -> Result<Option<session::Segment>, DropReason> {
-    if word.is_beside() {
-        return Ok((context.protocol == Protocol::TCP).then_some(session::Segment::Ack));
+    if word.is_beside() || word.attributes.encrypted {
+        let first = word
+            .attributes
+            .syn
+            .map_or(session::Segment::Ack, |()| session::Segment::Syn);
+        return Ok((context.protocol == Protocol::TCP).then_some(first));
     }
     segment(&packet.ip)
 }

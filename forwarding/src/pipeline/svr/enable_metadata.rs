@@ -52,7 +52,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         event: Event,
     ) -> bool {
         let is_meant = |(_, it): (&Session, &Peering)| {
-            let is_tcp = it.context.protocol == Protocol::TCP;
+            let is_tcp = it.transport() == Protocol::TCP;
             it.far
                 .is_none_or(|far| Some(far.view) == word.attributes.my_view)
                 && word.header.numbers.is_some() == is_tcp

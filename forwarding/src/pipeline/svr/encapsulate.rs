@@ -43,19 +43,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             return Ok(is_echo);
         }
-        let is_syn =
-            matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack());
-        if is_syn && hit.direction == Direction::Forward {
-            // The same ports once more: the responder may have forgotten the former connection.
-            self.state
-                .table
-                .amend(hit.slot, |peering| peering.far = None);
-            self.converse(hit.slot, Event::Moved);
-        }
-        let say = self.converse(hit.slot, Event::Sending);
-        if let Some(beside) = say.and_then(|it| self.state.table.dialogue(hit.slot)?.beside(it)) {
-            self.say_before(packet, hit.slot, beside, &by);
-        }
+        let say = self.next_metadata(packet, hit, &by);
         let has_gone = match (say, self.second_of(hit.slot)) {
             (say, Some(second)) => {
                 if let Some(say) = say {
@@ -78,6 +66,29 @@ impl<O: Outbox> Pipeline<'_, O> {
             path.tally.count(Count::FalsePositive);
         }
         Ok(is_echo || looks_signed)
+    }
+
+    /// Advances the handshake for a packet to the peer. Returns the metadata that the packet needs.
+    pub(super) fn next_metadata(
+        &mut self,
+        packet: &Packet<'_>,
+        hit: Hit,
+        by: &Channel,
+    ) -> Option<Say> {
+        let is_syn =
+            matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack());
+        if is_syn && hit.direction == Direction::Forward {
+            // The same ports once more: the responder may have forgotten the former connection.
+            self.state
+                .table
+                .amend(hit.slot, |peering| peering.far = None);
+            self.converse(hit.slot, Event::Moved);
+        }
+        let say = self.converse(hit.slot, Event::Sending);
+        if let Some(beside) = say.and_then(|it| self.state.table.dialogue(hit.slot)?.beside(it)) {
+            self.say_before(packet, hit.slot, beside, by);
+        }
+        say
     }
 
     /// A packet of a session has been sent in another form: by `egress`, or only its copy by another way.
@@ -159,7 +170,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Says it in a packet of its own: `by` the waypoints, unless it is that those are of no use.
-    fn say_before(&mut self, packet: &Packet<'_>, slot: Slot, say: Say, by: &Channel) {
+    pub(super) fn say_before(&mut self, packet: &Packet<'_>, slot: Slot, say: Say, by: &Channel) {
         let way = if say == Say::Enable {
             let peering = self.peered(slot).map(|(_, it)| it);
             let other = peering.and_then(|it| self.peers().usable(it.peer.as_str()).next());
@@ -262,7 +273,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         Err(DropReason::TooBig)
     }
 
-    fn send_piece(
+    pub(super) fn send_piece(
         &mut self,
         by: &Channel,
         ttl: u8,
@@ -276,7 +287,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-fn channel(packet: &Packet<'_>, way: EgressMode, key: FlowKey) -> Result<Channel, DropReason> {
+pub(super) fn channel(
+    packet: &Packet<'_>,
+    way: EgressMode,
+    key: FlowKey,
+) -> Result<Channel, DropReason> {
     match way {
         EgressMode::Out {
             egress, dst, src, ..
@@ -307,7 +322,7 @@ pub(super) fn is_whole(packet: &Packet<'_>) -> bool {
 }
 
 /// Bytes of `data` in each packet that it is on the wire; at least 1.
-fn piece_size(packet: &Packet<'_>, data: &[u8]) -> usize {
+pub(super) fn piece_size(packet: &Packet<'_>, data: &[u8]) -> usize {
     match packet.offload {
         Offload::Segments(segments) => usize::from(segments.size()),
         Offload::None | Offload::ChecksumMissing => data.len(),

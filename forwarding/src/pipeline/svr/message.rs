@@ -6,6 +6,8 @@ use types::{End, Endpoint, FlowKey, Protocol};
 use wire::svr::{Attributes, Control, Header, PORT};
 
 use crate::peers::KnownPath;
+use crate::peers::inventory::short_id;
+use crate::peers::replay::ContextId;
 
 /// Metadata with a valid signature of a peer.
 pub(super) struct VerifiedMetadata<'w> {
@@ -70,6 +72,12 @@ impl VerifiedMetadata<'_> {
         let is_here =
             |it: &View| it.own.ip == self.path.plan.local && self.path.leads_to(it.peer.ip);
         self.attributes.your_view.filter(is_here)
+    }
+
+    /// Identifies the message among the peer's contexts, if it is one.
+    pub(super) fn context_id(&self) -> Option<ContextId> {
+        let uuid = self.attributes.uuid.filter(|_| self.is_context())?;
+        Some((self.stamp().sent_us, short_id(uuid)))
     }
 
     pub(super) fn stamp(&self) -> Stamp {

@@ -10,12 +10,15 @@
 //! ```
 //!
 //! A packet of a known session without metadata skips these stages and is translated like any
-//! other.
+//! other. Packets of encrypted sessions pass `encrypt` and `decrypt` instead of `encapsulate`.
 
 mod accept;
+mod decrypt;
 mod duplicate;
 mod enable_metadata;
 mod encapsulate;
+mod encrypt;
+mod inventory;
 mod message;
 mod monitor;
 mod paths;
@@ -68,6 +71,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     fn peers(&self) -> &'a Peers {
         &self.env.peers
+    }
+
+    /// Messages that the peer of `path` sent before this time on its clock may be replays.
+    fn horizon_us(&self, path: &KnownPath) -> u64 {
+        // Just after a takeover, the first shard has not replaced the guard yet.
+        if self.peers().spoken_since.is_none() && self.env.parts[types::GroupId::First].has_role() {
+            return path.plan.security.first_horizon_us(self.env.unix_ms);
+        }
+        path.replay.horizon_us()
     }
 
     /// Who says that he has sent metadata, if that is for this router.

@@ -1,8 +1,9 @@
 //! Checks sessions in the background for silence, peer restarts and overdue replies.
 
 use session::table::Slot;
-use svr::dialogue::{Event, State};
-use wire::svr::Numbers;
+use svr::dialogue::{Event, Say, State};
+use types::{End, Instant, Protocol};
+use wire::svr::{HealthCheck, Numbers};
 
 use crate::peers::KnownPath;
 use crate::pipeline::Pipeline;
@@ -17,6 +18,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of(slot)?))) else {
             return false;
         };
+        self.list_session(slot);
         if self.is_silent(slot, path) {
             self.converse(slot, Event::Silence);
         }
@@ -32,11 +34,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let lost = path
             .state
             .lost_at
+            .max(self.missed_takeover(slot, path))
             .filter(|_| was_known && peers.recovers())
             .map(Event::PeerLost);
         let say = lost.and_then(|lost| self.converse(slot, lost));
         let say = say.or_else(|| self.converse(slot, Event::Tick));
-        let Some(say) = say else { return false };
+        let Some(say) = say else {
+            return self.keep_alive(slot, path).is_some();
+        };
         self.state.svr.keep_watch(self.env.now);
         let state = self.state.table.dialogue(slot).map(|it| it.state());
         let by = if matches!(state, Some(State::Moving(_))) {
@@ -45,6 +50,32 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.beside(path)
         };
         by.is_some_and(|by| self.say((slot, path), say, &by))
+    }
+
+    /// The time of the peer's takeover, if its new active node has not listed this session.
+    fn missed_takeover(&self, slot: Slot, path: &KnownPath) -> Option<Instant> {
+        let (at, (session, peering)) = (path.state.taken_over_at?, self.peered(slot)?);
+        let inventory = &self.state.svr.inventory;
+        (!session.is_closed() && inventory.lacks(&peering.peer, peering.uuid, at, self.env.now))
+            .then_some(at)
+    }
+
+    /// Refreshes the NAT binding of a session with a health check, if that is due. The session's idle timer keeps running.
+    fn keep_alive(&mut self, slot: Slot, path: &KnownPath) -> Option<()> {
+        let (session, peering) = self.peered(slot)?;
+        let is_needed = peering.end == End::Initiator
+            && peering.transport() == Protocol::UDP
+            && peering.far.is_some()
+            && !session.is_closed();
+        let interval = path.keepalive(peering.encrypted).filter(|_| is_needed)?;
+        self.state
+            .table
+            .dialogue(slot)?
+            .take_keepalive(interval, self.env.now)
+            .then_some(())?;
+        let by = self.within(slot, Numbers::default())?;
+        self.say((slot, path), Say::Check(HealthCheck::Request), &by)
+            .then_some(())
     }
 
     /// The fast path is asked only about a session that looks silent from here: once in a timeout, however busy that is.

@@ -12,6 +12,7 @@ use types::{DropReason, Endpoint, FlowKey, GroupId, Name};
 use wire::svr::{Attributes, Block, Capabilities, Header, Speaker, has_cookie};
 
 use crate::model::plan::Interface;
+use crate::peers::replay::ReplayGuard;
 use crate::peers::{Count, KnownPath, PathCounters, Peers};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::{Outbox, Stage};
@@ -133,6 +134,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                     return Err(DropReason::MetadataStale);
                 }
                 path.tally.count(Count::HeardHello);
+                let machine = self.state.svr.machines.get(place);
+                if machine
+                    .is_some_and(|(it, _)| control.your_discriminator == Some(it.discriminator()))
+                {
+                    path.replay
+                        .advance(hello.speaker, hello.sent_us, self.env.now);
+                }
                 self.step(place, Event::Hello(hello));
             }
             (None, Some(probe), _) => {
@@ -286,12 +294,26 @@ impl<O: Outbox> Pipeline<'_, O> {
             let latest = met.entry(peer).or_default();
             *latest = at.max(*latest);
         }
+        let has_role = env.parts[GroupId::First].has_role();
+        let kept = former
+            .paths
+            .iter()
+            .filter(|_| !has_role || former.spoken_since.is_some());
+        let mut guards: BTreeMap<_, _> = kept
+            .map(|it| (it.plan.peer.clone(), Arc::clone(&it.replay)))
+            .collect();
         let path = |(place, plan): (usize, &Arc<svr::PathPlan>)| {
             let machine = self.state.svr.machines.get(place);
             let known = former.paths.iter().find(|it| it.plan.is_same(plan));
             let state = machine.map_or(PathState::unknown(plan, env.now), |(it, _)| it.state());
+            let horizon_us = plan.security.first_horizon_us(env.unix_ms);
+            let guard = guards
+                .entry(plan.peer.clone())
+                .or_insert_with(|| Arc::new(ReplayGuard::new(horizon_us, env.now)));
             KnownPath {
                 plan: Arc::clone(plan),
+                replay: Arc::clone(guard),
+                mtu: known.map(|it| Arc::clone(&it.mtu)).unwrap_or_default(),
                 state: PathState {
                     met_at: met.get(&plan.peer).map_or(state.met_at, |it| *it),
                     ..state
@@ -299,7 +321,6 @@ impl<O: Outbox> Pipeline<'_, O> {
                 tally: known.map(|it| Arc::clone(&it.tally)).unwrap_or_default(),
             }
         };
-        let has_role = env.parts[GroupId::First].has_role();
         env.shared.peers.store(Arc::new(Peers {
             plan: Arc::clone(plan),
             paths: plan.paths.iter().enumerate().map(path).collect(),

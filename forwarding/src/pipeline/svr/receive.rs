@@ -5,17 +5,18 @@ use svr::Recovery;
 use svr::dialogue::{Event, Say, Stamp};
 use svr::waypoint::Wayport;
 use types::{DropReason, End, FlowKey, Protocol};
-use wire::svr::{Block, Control, MARKER, PORT, has_cookie};
+use wire::svr::{Block, Control, Header, MARKER, PORT, has_cookie};
 
 use super::message::VerifiedMetadata;
 use super::send::Channel;
 use crate::model::plan::Interface;
+use crate::peers::replay::{ContextId, ReplayGuard};
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::{Outbox, Stage};
 use crate::state::steering::Arrival;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Deals with a packet that has metadata, or comes between waypoints without a session; `None` of all others.
     pub(in crate::pipeline) fn of_a_peer(
         &mut self,
@@ -65,6 +66,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_marked = packet.ip.fragment.is_none() && has_cookie(payload);
         if is_marked && !payload.starts_with(&MARKER) {
             return Some(self.hear_of_session(interface, packet, key, Some(hit.slot)));
+        }
+        if self.state.table.get(hit.slot)?.is_encrypted() {
+            return Some(self.receive_encrypted(packet, hit, 0..payload.len()));
         }
         self.converse(hit.slot, Event::Plain);
         let data = MARKER.len()..payload.len();
@@ -137,7 +141,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         let mut clear = std::mem::take(&mut self.state.svr.clear);
         let heard = self.understand((interface, packet), key, on, &mut clear);
         self.state.svr.clear = clear;
-        match heard? {
+        let (step, context) = heard?;
+        let outcome = match step {
+            NextStep::Data { hit, data, .. }
+                if self.peered(hit.slot).is_some_and(|(_, it)| it.encrypted) =>
+            {
+                self.receive_encrypted(packet, hit, data)
+            }
             NextStep::Data {
                 hit,
                 ttl,
@@ -151,20 +161,23 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
             }
             NextStep::Nothing(outcome) => Ok(outcome),
+        };
+        // A packet that waits passes here again.
+        if let Some((guard, id)) = context.filter(|_| outcome != Ok(Outcome::Waiting)) {
+            guard.record(id);
         }
+        outcome
     }
 
-    fn understand(
-        &mut self,
-        (interface, packet): (&Interface, &Packet<'_>),
+    /// Finds the path of unverified metadata, and refuses what needs no signature check.
+    fn path_of_sender(
+        &self,
+        interface: &Interface,
+        header: &Header<'_>,
         key: &FlowKey,
         on: Option<Slot>,
-        clear: &mut Vec<u8>,
-    ) -> Result<NextStep, DropReason> {
-        let (_, payload) = packet.ip.split(packet.frame);
-        let block = Block::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
-        let header = block.header;
-        let sender = self.sender(&header).ok_or(DropReason::UnknownPeer)?;
+    ) -> Result<&'a KnownPath, DropReason> {
+        let sender = self.sender(header).ok_or(DropReason::UnknownPeer)?;
         let near = (interface.plan.giid, key.dst.ip);
         let path = self.peers().between(near, (sender, key.src.ip));
         let path = path.ok_or(DropReason::UnknownPeer)?;
@@ -178,6 +191,20 @@ impl<O: Outbox> Pipeline<'_, O> {
             path.tally.count(Count::Stale);
             return Err(DropReason::UnknownPeer);
         }
+        Ok(path)
+    }
+
+    fn understand(
+        &mut self,
+        (interface, packet): (&Interface, &Packet<'_>),
+        key: &FlowKey,
+        on: Option<Slot>,
+        clear: &mut Vec<u8>,
+    ) -> Result<(NextStep, Option<NewContext<'a>>), DropReason> {
+        let (_, payload) = packet.ip.split(packet.frame);
+        let block = Block::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
+        let header = block.header;
+        let path = self.path_of_sender(interface, &header, key, on)?;
         let opened = path
             .plan
             .security
@@ -189,18 +216,35 @@ impl<O: Outbox> Pipeline<'_, O> {
             path,
             key: *key,
         };
+        let (context, is_list) = (
+            word.context_id(),
+            header.control == Some(Control::INVENTORY),
+        );
+        let is_old = word.stamp().sent_us < self.horizon_us(path);
+        if is_list && is_old || context.is_some_and(|it| is_old || path.replay.has_seen(it)) {
+            path.tally.count(Count::Stale);
+            return Err(DropReason::MetadataStale);
+        }
+        if is_list {
+            self.state
+                .svr
+                .inventory
+                .receive(&path.plan.peer, data, self.env.now);
+            self.state.svr.keep_watch(self.env.now);
+            return Ok((NextStep::Nothing(Outcome::Consumed), None));
+        }
         let slot = self.act_on((interface, packet), &word, on);
         if slot == Err(DropReason::MetadataStale) {
             path.tally.count(Count::Stale);
         }
         let Some(slot) = slot? else {
-            return Ok(NextStep::Nothing(Outcome::Waiting));
+            return Ok((NextStep::Nothing(Outcome::Waiting), None));
         };
         path.tally.count(Count::Removed);
         let end = self.peered(slot).map(|(_, peering)| peering.end);
         let carries = header.control.is_none() && (!word.is_beside() || word.is_numbered());
         let begin = payload.len() - block.rest.len();
-        Ok(match end.zip(header.ttl).filter(|_| carries) {
+        let step = match end.zip(header.ttl).filter(|_| carries) {
             Some((end, ttl)) => {
                 let direction = end.from_peer();
                 NextStep::Data {
@@ -211,7 +255,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
             }
             None => NextStep::Nothing(Outcome::Consumed),
-        })
+        };
+        Ok((step, context.map(|it| (&*path.replay, it))))
     }
 
     /// The session that a word is about, once it has been told; `None` if that has to wait to be opened.
@@ -336,6 +381,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(())
     }
 }
+
+/// A context to be recorded once its packet has been handled.
+type NewContext<'a> = (&'a ReplayGuard, ContextId);
 
 /// The work that remains after metadata has been processed.
 enum NextStep {

@@ -1,7 +1,7 @@
 //! Selects the path and waypoints of a session, at setup and after a plan or path change.
 
-use session::policy::{Ingress, Route};
-use session::table::{Hops, Slot};
+use session::policy::{Ingress, Route, Verdict};
+use session::table::{Hops, Session, Slot};
 use svr::dialogue::{Event, Say};
 use svr::waypoint::Wayport;
 use svr::{Preference, Status};
@@ -25,13 +25,19 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         interface: &Interface,
         key: &FlowKey,
         preference: &Preference,
+        encrypted: bool,
     ) -> Result<Wiring, DropReason> {
         let reverse = self.env.reverse_hop(interface, key)?;
-        let Some(path) = self.best_path(preference, key, |it| self.has_room(it)) else {
-            let full = self.best_path(preference, key, |_| true);
-            return Err(full.map_or(DropReason::PeerDown, |_| DropReason::WaypointConflict));
+        let is_able = |it: &KnownPath| !encrypted || it.state.may_encrypt();
+        let Some(path) = self.best_path(preference, key, |it| is_able(it) && self.has_room(it))
+        else {
+            self.best_path(preference, key, |_| true)
+                .ok_or(DropReason::PeerDown)?;
+            let full = self.best_path(preference, key, is_able);
+            return Err(full.map_or(DropReason::EncryptionMismatch, |_| {
+                DropReason::WaypointConflict
+            }));
         };
-        let (view, forward) = self.waypoints(path, key)?;
         let peering = Peering {
             end: End::Initiator,
             peer: path.plan.peer.clone(),
@@ -40,11 +46,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             moves: 0,
             far: None,
             second: self.choose_second(preference, key, path),
+            encrypted,
         };
+        let (view, forward) = self.waypoints(path, key, peering.transport())?;
         Ok(Wiring {
             ingress: interface.plan.giid,
             forward: *key,
-            reverse: view.arriving(key.protocol),
+            reverse: view.arriving(peering.transport()),
             hops: Hops { forward, reverse },
             peering: Some(Box::new(peering)),
         })
@@ -64,6 +72,23 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         fate.unwrap_or(Revalidated::Ends)
     }
 
+    /// Classifies a session again. Returns `None` if it is denied, or if its encryption would change.
+    fn verdict_of<'v>(&self, session: &Session, from: &Ingress<'v>) -> Option<Verdict<'v>>
+    where
+        'a: 'v,
+    {
+        let env = self.env;
+        let verdict = env
+            .topology
+            .plan
+            .policy
+            .classify(from, &session.context())
+            .ok()?;
+        let encrypts = self.encrypts(verdict.service);
+        (encrypts == session.is_encrypted() && (!encrypts || verdict.service == session.service()))
+            .then_some(verdict)
+    }
+
     fn as_initiator(&mut self, slot: Slot) -> Option<Revalidated> {
         let env = self.env;
         let (session, peering) = self.peered(slot)?;
@@ -71,12 +96,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let home = env
             .topology
             .by_giid(session.arrives_at(Direction::Forward))?;
-        let verdict = env
-            .topology
-            .plan
-            .policy
-            .classify(&ingress(home), &context)
-            .ok()?;
+        let verdict = self.verdict_of(session, &ingress(home))?;
         let Route::Peers(preference) = verdict.route else {
             return None;
         };
@@ -88,8 +108,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         // No limit keeps a session on a path that is gone.
         let is_gone = present
             .is_none_or(|it| it.state.status == Status::Down || !preference.allows(&it.plan));
-        let best = self.best_path(preference, &context, |it| self.has_room(it));
-        let best = best.or_else(|| self.best_path(preference, &context, |_| is_gone));
+        let is_able = |it: &KnownPath| !peering.encrypted || it.state.may_encrypt();
+        let best = self.best_path(preference, &context, |it| is_able(it) && self.has_room(it));
+        let best =
+            best.or_else(|| self.best_path(preference, &context, |it| is_gone && is_able(it)));
         let leaves = |to: &&KnownPath| {
             present.is_none_or(|from| {
                 preference.moves((&from.plan, &from.state), (&to.plan, &to.state))
@@ -128,13 +150,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             interface: session.arrives_at(Direction::Forward),
             tenant: session.tenant(),
         };
-        let verdict = self
-            .env
-            .topology
-            .plan
-            .policy
-            .classify(&from, &context)
-            .ok()?;
+        let verdict = self.verdict_of(session, &from)?;
         let forward = match self.env.peer_egress(&verdict, &context, Some(session)) {
             Ok((hop, external)) if external == hidden_by(session) => hop,
             Err(DropReason::NoRoute) => now.forward.closed(),
@@ -168,11 +184,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         (to, preference): (&KnownPath, &Preference),
         reverse: Hop,
     ) -> Option<()> {
-        let context = self.peered(slot)?.1.context;
+        let (context, transport) = self
+            .peered(slot)
+            .map(|(_, it)| (it.context, it.transport()))?;
         let is_gone = self
             .path_of(slot)
             .is_none_or(|it| it.state.status == Status::Down);
-        let (view, forward) = self.waypoints(to, &context).ok()?;
+        let (view, forward) = self.waypoints(to, &context, transport).ok()?;
         let second = self.choose_second(preference, &context, to);
         let table = &mut self.state.table;
         table
@@ -184,13 +202,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             peering.second = second;
             // What the peer is going to say: else its answer would be a second change for the other node to hear of. Not of TCP,
             // which may not pass there for long: a peer that began anew meanwhile would take the way for open.
-            let is_foreseen = to.is_direct() && context.protocol != Protocol::TCP;
+            let is_foreseen = to.is_direct() && transport != Protocol::TCP;
             if let Some(far) = peering.far.as_mut().filter(|_| is_foreseen) {
                 far.view = view.mirrored();
             }
         });
         to.tally.count(Count::Moved);
-        if context.protocol != Protocol::TCP {
+        if transport != Protocol::TCP {
             self.announce(slot, to);
             return Some(());
         }
@@ -239,6 +257,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         &mut self,
         path: &KnownPath,
         context: &FlowKey,
+        transport: Protocol,
     ) -> Result<(View, Hop), DropReason> {
         let wayport = Wayport::of(context).within(&path.plan.ports);
         let wayport = wayport.ok_or(DropReason::WaypointConflict)?;
@@ -248,11 +267,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         };
         let (table, steering) = (&self.state.table, &self.env.shared.steering);
         let port = self.state.svr.ports.take(|port| {
-            let key = view(port).arriving(context.protocol);
+            let key = view(port).arriving(transport);
             table.lookup(&key).is_none() && steering.inside_of(&key).is_none()
         });
         let view = view(port.ok_or(DropReason::WaypointConflict)?);
-        let hop = self.hop_on(path, &view.arriving(context.protocol).reversed());
+        let hop = self.hop_on(path, &view.arriving(transport).reversed());
         Ok((view, hop.ok_or(DropReason::NoRoute)?))
     }
 }

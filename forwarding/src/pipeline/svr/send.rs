@@ -92,7 +92,7 @@ impl SvrState {
         let header = Header {
             router: Some(env.topology.plan.peers.name.as_str()),
             receiver: Some(path.plan.peer.as_str()),
-            sent_us: Some(self.stamp(env.unix_ms)),
+            sent_us: Some(self.stamp(env)),
             ..header
         };
         let (security, parts) = (&path.plan.security, (&header, attributes));
@@ -116,6 +116,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         header.wayport = Some(view.wayport(peering.end));
         let mut attributes = Attributes {
             uuid: Some(peering.uuid),
+            encrypted: peering.encrypted,
             moves: Some(peering.moves),
             ..Attributes::default()
         };
@@ -140,6 +141,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let idle = u32::try_from(session.idle_timeout().as_secs()).ok();
                 attributes.remaining_s = idle.filter(|_| session.vouches());
                 attributes.second = peering.second;
+                let is_opening = session.tcp_state() == Some(types::TcpState::SynSent);
+                attributes.syn = (peering.encrypted && is_opening).then_some(());
             }
             Say::Acknowledgement => header.control = Some(Control::DisableMetadata),
             Say::Check(check) => header.health_check = Some(check),
@@ -204,7 +207,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// `None` while the neighbour is not known; it is asked for.
-    fn channel(&mut self, hop: Hop, key: FlowKey) -> Option<Channel> {
+    pub(super) fn channel(&mut self, hop: Hop, key: FlowKey) -> Option<Channel> {
         let Hop {
             interface,
             neighbor: ip,

@@ -46,8 +46,8 @@ fn a_session_with_one_path_left_is_plain_and_the_fast_paths_until_there_are_two(
 #[test]
 fn copies_go_on_after_a_takeover_and_after_the_hub_has_lost_its_state() {
     let troubles: [fn(&mut World); 3] = [
-        |it| it.replace_branch("branch", 2),
-        |it| it.replace_branch("other", 1),
+        |it| drop(it.replace_branch("branch", 2)),
+        |it| drop(it.replace_branch("other", 1)),
         World::restart_hub,
     ];
     for trouble in troubles {

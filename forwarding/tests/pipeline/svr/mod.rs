@@ -2,9 +2,11 @@
 
 mod attacks;
 mod duplication;
+mod encryption;
 mod metadata;
 mod paths;
 mod recovery;
 mod sites;
+mod upkeep;
 mod waypoints;
 mod world;

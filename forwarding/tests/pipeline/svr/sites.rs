@@ -14,6 +14,7 @@ use session::policy::{AccessRule, PolicyInput, Route, Scope, ServiceInput, Trans
 use svr::{PathPlan, Preference, Recovery, Resiliency, Security, Sla, Timers};
 use types::{Giid, InterfaceAddress, Name, NodeId};
 use wire::svr::Key;
+use wire::svr::payload::Secret;
 
 use crate::support;
 
@@ -45,6 +46,10 @@ pub(super) struct Sites {
     /// Of each path.
     pub ports: core::ops::RangeInclusive<u16>,
     pub max_waypoints: usize,
+    pub is_time_based: bool,
+    pub keepalive: Option<Duration>,
+    /// If there are any, the services are encrypted.
+    pub payload_secrets: Vec<&'static str>,
 }
 
 impl Default for Sites {
@@ -61,6 +66,9 @@ impl Default for Sites {
             keys: vec![1],
             ports: 16_384..=65_535,
             max_waypoints: 50_000,
+            is_time_based: true,
+            keepalive: None,
+            payload_secrets: Vec::new(),
         }
     }
 }
@@ -125,7 +133,7 @@ impl Sites {
             keys: keys
                 .map(|id| (*id, Key::derive(&format!("secret {id}"))))
                 .collect(),
-            is_time_based: true,
+            is_time_based: self.is_time_based,
             encrypts: true,
         });
         let path = |(giid, local, remote): (u16, &str, &str)| PathPlan {
@@ -139,6 +147,7 @@ impl Sites {
             cost: 0,
             ports: self.ports.clone(),
             max_waypoints: self.max_waypoints,
+            keepalive: self.keepalive,
             timers: Timers {
                 desired_min_tx: Duration::from_millis(100),
                 required_min_rx: Duration::from_millis(100),
@@ -149,7 +158,19 @@ impl Sites {
             },
             security: Arc::clone(&security),
         };
+        let secrets: Arc<[Secret]> = self
+            .payload_secrets
+            .iter()
+            .copied()
+            .map(Secret::new)
+            .collect();
+        let services = ["files", "files6"]
+            .into_iter()
+            .filter(|_| !secrets.is_empty());
         Arc::new(svr::Plan {
+            encrypted: services
+                .map(|it| (it.into(), Arc::clone(&secrets)))
+                .collect(),
             name: name.into(),
             router: router.into(),
             recovery: self.recovery,

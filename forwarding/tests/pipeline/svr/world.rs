@@ -19,6 +19,8 @@ use crate::support::{
 
 pub(super) const ACK: u8 = 0x10;
 pub(super) const SYN: u8 = 0x02;
+/// Payload that must never cross between the routers in the clear.
+pub(super) const PRIVATE: &[u8] = b"private payload";
 const STEP: Duration = Duration::from_millis(10);
 
 /// A frame between the routers, as its receiver gets it.
@@ -102,8 +104,8 @@ impl World {
         assert_eq!(self.hub.sessions(), 0);
     }
 
-    /// Another machine has the branch's addresses, and its sessions if it is a node of the same router.
-    pub(super) fn replace_branch(&mut self, router_name: &'static str, node: u8) {
+    /// Another machine has the branch's addresses, and its sessions if it is a node of the same router. Returns the former one.
+    pub(super) fn replace_branch(&mut self, router_name: &'static str, node: u8) -> Bench {
         let is_same = router_name == self.sites.router && node != 1;
         self.sites.router = router_name;
         let changes = self.branch.changes();
@@ -118,7 +120,7 @@ impl World {
             }
         }
         next.open(EPOCH.next_for(types::NodeId(node)));
-        self.branch = next;
+        std::mem::replace(&mut self.branch, next)
     }
 
     /// The client sends; what the server gets for it.
@@ -194,6 +196,10 @@ impl World {
             (false, DMZ) => return self.at_server.push(frame),
             _ => {}
         }
+        assert!(
+            frame.windows(PRIVATE.len()).all(|it| it != PRIVATE),
+            "{ip:?}"
+        );
         let (is_spare, flow) = (port != WAN, ip.flow_key());
         let is_beside = flow.is_some_and(|it| it.src.port == PORT);
         if let Some(FlowKey {

@@ -42,6 +42,8 @@ pub struct PeerOptions {
     pub bfd_ms: u32,
     /// `session-resiliency`.
     pub resiliency: &'static str,
+    /// Whether the service has a `security`.
+    pub encrypted: bool,
 }
 
 impl Default for PeerOptions {
@@ -51,6 +53,7 @@ impl Default for PeerOptions {
             branch: WAN_ADDRESS,
             bfd_ms: 1_000,
             resiliency: "failover",
+            encrypted: false,
         }
     }
 }
@@ -266,7 +269,10 @@ pub fn authority(options: PeerOptions) -> String {
         "service files access-policy lan permission allow",
         "service files service-policy resilient",
     ];
+    let security = options.encrypted.then_some("service files security lab");
     lines
-        .map(|line| format!("config authority {line}\n"))
-        .concat()
+        .into_iter()
+        .chain(security)
+        .flat_map(|line| ["config authority ", line, "\n"])
+        .collect()
 }

@@ -49,7 +49,11 @@ pub(super) fn of_routing(ctx: &NodeView) -> Vec<Measure> {
 }
 
 /// Named as the registry names it.
-fn of_path(KnownPath { plan, state, tally }: &KnownPath) -> Vec<Measure> {
+fn of_path(
+    KnownPath {
+        plan, state, tally, ..
+    }: &KnownPath,
+) -> Vec<Measure> {
     let way = format!("{}/{}", plan.interface_name, state.remote);
     let path = &[("peer", plan.peer.as_str()), ("path", &way)];
     let hellos = [Count::HeardHello, Count::SentHello].map(|it| tally.get(it));

@@ -60,6 +60,7 @@ pub(crate) fn recovery(reply: &SessionsReply, _: ViewOptions) -> String {
             peer.peer_waypoint,
             peer.moves.to_string(),
             or_unknown(Some(peer.state).filter(|state| !state.is_empty())),
+            peer.encryption,
         ])
     };
     let titles = [
@@ -73,6 +74,7 @@ pub(crate) fn recovery(reply: &SessionsReply, _: ViewOptions) -> String {
         "Peer Waypoint",
         "Moves",
         "Recovery",
+        "Encryption",
     ];
     let rows = reply.sessions.iter().filter_map(row);
     Table::with_rows(titles, rows).render(Rows::All) + &sum(reply)

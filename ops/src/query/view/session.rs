@@ -141,6 +141,12 @@ fn peer(record: &SessionRecord, peering: &Peering) -> SessionPeer {
         waypoint: arriving.dst.to_string(),
         peer_waypoint: arriving.src.to_string(),
         moves: peering.moves,
+        encryption: if peering.encrypted {
+            "aes-256-gcm"
+        } else {
+            "none"
+        }
+        .to_owned(),
         state: String::new(),
     }
 }

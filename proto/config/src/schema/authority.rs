@@ -237,6 +237,7 @@ pub static SERVICE: Branch = Branch {
         Item::Leaf(&SERVICE_SOURCE_NAT),
         Item::Leaf(&super::service_path::SOURCE_AFFINITY),
         Item::Leaf(&SERVICE_POLICY_REF),
+        Item::Leaf(&peer::SERVICE_SECURITY),
     ],
     since: ClusterVersion::V13,
     help: "A destination that tenants may reach; the longest prefix decides among services.",

@@ -312,6 +312,7 @@ pub static NEIGHBORHOOD: Branch = Branch {
         Item::Leaf(&VECTOR),
         Item::Leaf(&COST),
         Item::Leaf(&MAX_WAYPOINTS),
+        Item::Leaf(&super::peer::NAT_KEEPALIVE),
         Item::Branch(&WAYPORTS),
         Item::Branch(&PATH_BFD),
     ],

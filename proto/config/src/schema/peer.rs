@@ -11,7 +11,7 @@ use crate::valid::Resiliency;
 pub static ENCRYPT: Leaf = Leaf::new(
     "encrypt",
     Kind::Flag,
-    "Whether metadata is encrypted (AES-256-CBC); same at both ends. Payload never is.",
+    "Whether metadata is encrypted (AES-256-CBC); same at both ends. The payload of a service that names this policy always is.",
 )
 .default("true")
 .disturbs(Disturbs::Flow);
@@ -20,7 +20,7 @@ pub static ENCRYPT: Leaf = Leaf::new(
 pub static HMAC_MODE: Leaf = Leaf::new(
     "hmac-mode",
     Kind::Choice(words::<HmacMode>),
-    "Whether a signature is good for seconds (time-based: clocks must agree within two) or for ever (regular); same at both ends.",
+    "Whether a signature covers the time of day (time-based: clocks must agree within two seconds) or not (regular); same at both ends.",
 )
 .default("time-based")
 .disturbs(Disturbs::Flow);
@@ -68,8 +68,16 @@ pub static SECURITY: Branch = Branch {
         Item::Branch(&KEY),
     ],
     since: ClusterVersion::V13,
-    help: "How metadata between peers is signed (HMAC-SHA-256-128) and encrypted.",
+    help: "Keys for the metadata between peers (HMAC-SHA-256-128), and for the payload of services.",
 };
+
+/// Payload encryption of a service.
+pub static SERVICE_SECURITY: Leaf = Leaf::new("security", Kind::Reference("security"),
+"Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+
+/// The interval of session keepalives.
+pub static NAT_KEEPALIVE: Leaf = Leaf::new("nat-keepalive-interval", Kind::number(0, 3_600),
+"Seconds between the keepalives of each encrypted session, and of each UDP session behind a NAT; 0 sends none.").default("20").since(ClusterVersion::V16);
 
 /// How loss is found out.
 pub static RECOVERY_MODE: Leaf = Leaf::new(
@@ -366,6 +374,7 @@ pub static ADJACENCY: Branch = Branch {
         Item::Leaf(&VECTOR),
         Item::Leaf(&COST),
         Item::Leaf(&MAX_WAYPOINTS),
+        Item::Leaf(&NAT_KEEPALIVE),
         Item::Branch(&WAYPORTS),
         Item::Branch(&PATH_BFD),
     ],

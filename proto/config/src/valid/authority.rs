@@ -73,6 +73,8 @@ pub struct Service {
     pub access: Vec<AccessPolicy>,
     /// Whether sessions of this service may be translated.
     pub source_nat: SourceNat,
+    /// The security policy whose keys encrypt it between peers.
+    pub security: Option<Name>,
     /// The service-policy it names.
     pub policy: Option<Name>,
     /// What to do with TCP that belongs to no session: the policy's answer, resolved.

@@ -68,6 +68,8 @@ pub struct Adjacency {
     pub ports: RangeInclusive<u16>,
     /// Sessions that this router opens on it at most.
     pub max_waypoints: u32,
+    /// The interval of session keepalives; zero for none.
+    pub nat_keepalive: Duration,
     /// Its BFD.
     pub bfd: super::Bfd,
     /// How long it must be up again before it is trusted.

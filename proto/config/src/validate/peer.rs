@@ -12,7 +12,7 @@ use crate::schema::interface::NEIGHBORHOOD;
 use crate::schema::peer::{
     ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, FIRST_WAYPORT, INTER_ROUTER_SECURITY, KEY,
     KEY_ID, LAST_WAYPORT, PEER_NAME, PEERING_NAME, ROUTE_PEER, SECRET, SECURITY, SEND_KEY,
-    TOPOLOGY, WAYPORTS,
+    SERVICE_SECURITY, TOPOLOGY, WAYPORTS,
 };
 use crate::schema::router::{REDUNDANCY_GROUP, SERVICE_ROUTE};
 
@@ -138,6 +138,15 @@ fn waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr, &'a Bl
 }
 
 pub(super) fn check_securities(authority: &Block, findings: &mut Findings) {
+    let names = || authority.blocks(&SECURITY).map(Block::key);
+    for service in authority.blocks(&crate::schema::authority::SERVICE) {
+        if service
+            .words(&SERVICE_SECURITY)
+            .any(|word| !names().any(|name| name == word.text))
+        {
+            findings.error(service.unknown(&SERVICE_SECURITY, "security", names()));
+        }
+    }
     for security in authority.blocks(&SECURITY) {
         let ids: Vec<u32> = security
             .blocks(&KEY)

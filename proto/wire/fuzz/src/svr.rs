@@ -1,9 +1,11 @@
 //! Fuzzes SVR metadata: it round-trips with and without encryption, and never passes signature verification.
 
+use wire::svr::payload::{Header, Secret};
 use wire::svr::{Attributes, Block, Key, write};
 
 /// One input.
 pub fn run(data: &[u8]) {
+    encrypted(data);
     let Ok(block) = Block::read(data) else { return };
     assert!(data.ends_with(block.rest));
     let key = Key::new(&[0xa5; 32], [0x5a; 32]);
@@ -33,4 +35,17 @@ pub fn run(data: &[u8]) {
     .unwrap();
     let sealed = Block::read(&sealed).unwrap().attributes;
     assert_eq!(key.decrypt(sealed, &mut buffer), Ok(again.attributes));
+}
+
+/// The input is no authentic packet, and survives encryption.
+fn encrypted(data: &[u8]) {
+    let salt = Header::read(data).map_or([0; 12], |it| it.salt);
+    let key = Secret::new("fuzz")
+        .key(1, types::End::Initiator, salt)
+        .unwrap();
+    let (mut sealed, mut opened) = (Vec::new(), Vec::new());
+    assert_eq!(key.open(data, &mut opened), None);
+    key.seal(1, 2, data, &mut sealed).unwrap();
+    key.open(&sealed, &mut opened).unwrap();
+    assert_eq!(opened, data);
 }

@@ -29,6 +29,9 @@ const MY_VIEW: u16 = 0x8007;
 const YOUR_VIEW: u16 = 0x8008;
 const TRANSLATED: u16 = 0x8009;
 const SECOND: u16 = 0x800b;
+/// Replaces `UUID`, so that a router without payload encryption refuses the session.
+const ENCRYPTED_UUID: u16 = 0x800c;
+const SYN: u16 = 0x800d;
 
 /// Each field is one attribute; what is `None` is not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -63,6 +66,10 @@ pub struct Attributes<'a> {
     pub translated: Option<Endpoint>,
     /// The path on which its packets go once more.
     pub second: Option<PathId>,
+    /// The session of `uuid` is encrypted.
+    pub encrypted: bool,
+    /// Its TCP connection is opening, which the UDP packets between its waypoints do not show.
+    pub syn: Option<()>,
 }
 
 impl<'a> Attributes<'a> {
@@ -75,6 +82,11 @@ impl<'a> Attributes<'a> {
             (REVERSE_V4, 13) | (REVERSE_V6, 37) => keep(&mut reverse, value),
             (FORWARD_V4..=REVERSE_V6, _) => None,
             (UUID, _) => keep(&mut it.uuid, value),
+            (ENCRYPTED_UUID, _) => {
+                it.encrypted = true;
+                keep(&mut it.uuid, value)
+            }
+            (SYN, _) => keep(&mut it.syn, value),
             (TENANT, _) => keep(&mut it.tenant, value),
             (SERVICE, _) => keep(&mut it.service, value),
             (SOURCE_ROUTER, _) => keep(&mut it.source_router, value),
@@ -107,7 +119,12 @@ impl<'a> Attributes<'a> {
             REVERSE_V4 + is_v6(self.reverse),
             self.reverse.map(reverse),
         )?;
-        put(out, UUID, self.uuid)?;
+        put(
+            out,
+            if self.encrypted { ENCRYPTED_UUID } else { UUID },
+            self.uuid,
+        )?;
+        put(out, SYN, self.syn)?;
         put(out, TENANT, self.tenant)?;
         put(out, SERVICE, self.service)?;
         put(out, SOURCE_ROUTER, self.source_router)?;

@@ -79,6 +79,11 @@ pub enum Control {
     Other(u8),
 }
 
+impl Control {
+    /// The payload lists sessions that the sender holds after a takeover.
+    pub const INVENTORY: Self = Self::Other(128);
+}
+
 /// Which question it is.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HealthCheck {
@@ -99,8 +104,18 @@ impl Capabilities {
     pub const HEALTH_CHECK: Self = Self(1 << 4);
     /// Packets that come two ways.
     pub const DUPLICATION: Self = Self(1 << 5);
+    /// Encrypted sessions.
+    pub const ENCRYPTION: Self = Self(1 << 6);
+    /// Lists of sessions after a takeover.
+    pub const INVENTORY: Self = Self(1 << 7);
     /// What this release does.
-    pub const OURS: Self = Self(Self::CBC_HMAC.0 | Self::HEALTH_CHECK.0 | Self::DUPLICATION.0);
+    pub const OURS: Self = Self(
+        Self::CBC_HMAC.0
+            | Self::HEALTH_CHECK.0
+            | Self::DUPLICATION.0
+            | Self::ENCRYPTION.0
+            | Self::INVENTORY.0,
+    );
 
     /// Whether all of `other` are among them.
     pub const fn has(self, other: Self) -> bool {

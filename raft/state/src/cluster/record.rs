@@ -30,6 +30,8 @@ use super::names::Names;
 
 const ENDED: u8 = 0;
 const LIVE: u8 = 1;
+/// An extension without a value: the peer session is encrypted.
+const ENCRYPTED: u8 = 10;
 
 // Families: set for IPv6.
 const FORWARD_SRC_V6: u16 = 1;
@@ -105,6 +107,9 @@ fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
     }
     if let Some(peering) = &record.peering {
         peering::write(peering, out);
+        if peering.encrypted {
+            types::extensions::put(out, ENCRYPTED, &[]);
+        }
     }
 }
 
@@ -161,12 +166,18 @@ pub(super) fn is_live(body: &[u8]) -> bool {
 pub(super) fn read(id: SessionId, body: &[u8], names: &mut Names) -> Option<SessionChange> {
     let mut reader = Reader::new(body);
     let (epoch, version) = rank(&mut reader)?;
-    let change = match reader.byte()? {
+    let mut change = match reader.byte()? {
         ENDED => SessionChange::Remove { id, epoch, version },
         LIVE => SessionChange::Put(read_live(id, (epoch, version), &mut reader, names)?),
         _ => return None,
     };
-    Extensions::parse(reader.rest()).map(|_| change)
+    let extensions = Extensions::parse(reader.rest())?;
+    if let SessionChange::Put(record) = &mut change
+        && let Some(peering) = &mut record.peering
+    {
+        peering.encrypted = extensions.get(ENCRYPTED).is_some();
+    }
+    Some(change)
 }
 
 fn read_live(

@@ -100,6 +100,7 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
         transports: transports(block)?,
         access: each(block.blocks(&ACCESS_POLICY), access)?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
+        security: block.find(&crate::schema::peer::SERVICE_SECURITY)?,
         transport_state_enforcement: enforcement
             .ok_or_else(|| block.missing(&SERVICE_POLICY_REF))?,
         policy,

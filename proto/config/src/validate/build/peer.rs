@@ -86,6 +86,7 @@ fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<A
         cost: path.block.get(&schema::COST)?,
         ports: ports.get(&schema::FIRST_WAYPORT)?..=ports.get(&schema::LAST_WAYPORT)?,
         max_waypoints: path.block.get(&schema::MAX_WAYPOINTS)?,
+        nat_keepalive: Duration::from_secs(path.block.get(&schema::NAT_KEEPALIVE)?),
         bfd: Bfd {
             desired_tx_interval: Duration::from_millis(bfd.get(&schema::PATH_TX_INTERVAL)?),
             required_min_rx_interval: Duration::from_millis(bfd.get(&schema::PATH_RX_INTERVAL)?),

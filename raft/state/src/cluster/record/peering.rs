@@ -81,5 +81,6 @@ pub(super) fn read(reader: &mut Reader<'_>, names: &mut Names) -> Option<Peering
         moves,
         far,
         second,
+        encrypted: false,
     })
 }

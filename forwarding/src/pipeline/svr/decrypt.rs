@@ -1,0 +1,219 @@
+//! Decrypts a peer's packets and delivers them.
+//!
+//! A decrypted packet must not enter a queue or the usual ICMP path: both treat it as received from the WAN, and an error
+//! would quote it there. So it waits for its neighbour while still encrypted, and errors return through the session.
+
+use core::ops::Range;
+use std::net::IpAddr;
+
+use session::table::Hit;
+use svr::dialogue::{Event, Stamp};
+use types::{Direction, DropReason, FlowKey};
+use wire::icmp::Cause;
+use wire::packet::parse;
+use wire::svr::PORT;
+use wire::{Frame, Payload, build, ethernet, rewrite};
+
+use super::encapsulate::piece_size;
+use super::encrypt::clamp_mss;
+use super::send::Channel;
+use crate::io::port::Offload;
+use crate::neighbors::table::NeighborKey;
+use crate::peers::{Count, KnownPath};
+use crate::pipeline::egress::{EgressMode, Size, identification_offset, size};
+use crate::pipeline::session_lookup::segment;
+use crate::pipeline::{Outcome, Packet, Pipeline, mss};
+use crate::state::outbox::Outbox;
+
+/// The session of an encrypted packet, and its next hop.
+struct Delivery<'p> {
+    hit: Hit,
+    path: &'p KnownPath,
+    by: Channel,
+}
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Delivers the encrypted packet in the range `data` of the UDP payload.
+    pub(super) fn receive_encrypted(
+        &mut self,
+        packet: &Packet<'_>,
+        hit: Hit,
+        data: Range<usize>,
+    ) -> Result<Outcome, DropReason> {
+        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let (hop, leaving) = (session.hop(hit.direction), session.outgoing(hit.direction));
+        let path = self.path_of(hit.slot).ok_or(DropReason::PeerDown)?;
+        if hop.is_closed() {
+            return Err(DropReason::NoRoute);
+        }
+        let neighbor = NeighborKey {
+            interface: hop.interface,
+            ip: hop.neighbor,
+        };
+        if self.env.neighbors.get(&neighbor).is_none() {
+            return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting);
+        }
+        let by = self.channel(hop, leaving).ok_or(DropReason::NoRoute)?;
+        let (delivery, (_, payload)) = (Delivery { hit, path, by }, packet.ip.split(packet.frame));
+        let payload = payload.get(data).ok_or(DropReason::Malformed)?;
+        let mut buffer = std::mem::take(&mut self.state.svr.inner);
+        let mut last = None;
+        // Receive offload may have merged several datagrams. The caller counts the last one's drop.
+        for sealed in payload.chunks(piece_size(packet, payload)) {
+            if let Some(Err(reason)) =
+                last.replace(self.decrypt(packet, &delivery, sealed, &mut buffer))
+            {
+                self.env.counters.drops.count(reason);
+            }
+        }
+        self.state.svr.inner = buffer;
+        last.unwrap_or(Err(DropReason::PayloadForged))
+    }
+
+    fn decrypt(
+        &mut self,
+        outer: &Packet<'_>,
+        to: &Delivery<'_>,
+        sealed: &[u8],
+        frame: &mut Vec<u8>,
+    ) -> Result<Outcome, DropReason> {
+        let slot = to.hit.slot;
+        let secrets = self.secrets(slot)?;
+        let horizon = Stamp {
+            met_at: to.path.state.met_at,
+            sent_us: self.horizon_us(to.path),
+        };
+        frame.clear();
+        frame.extend_from_slice(outer.frame.get(..ethernet::HEADER_LEN).unwrap_or_default());
+        let cipher = self.state.table.cipher(slot).ok_or(DropReason::NoRoute)?;
+        let opened = cipher.open(secrets, horizon, sealed, frame);
+        if opened == Err(DropReason::PayloadReplayed)
+            && self.peered(slot).is_some_and(|(_, it)| it.second.is_some())
+        {
+            to.path.tally.count(Count::Eliminated);
+            return Ok(Outcome::Consumed);
+        }
+        opened?;
+        // A copy does not show that the waypoints work.
+        if !matches!(outer.ip.payload, Payload::Udp { dst_port: PORT, .. }) {
+            self.converse(slot, Event::Plain);
+        }
+        let Frame::Ip(ip) = parse(frame)? else {
+            return Err(DropReason::Malformed);
+        };
+        let mut inner = Packet {
+            frame,
+            ip,
+            ingress: outer.ingress,
+            offload: Offload::None,
+            stage: outer.stage,
+        };
+        self.deliver_decrypted(&mut inner, to)
+    }
+
+    fn deliver_decrypted(
+        &mut self,
+        packet: &mut Packet<'_>,
+        to: &Delivery<'_>,
+    ) -> Result<Outcome, DropReason> {
+        let (env, by) = (self.env, &to.by);
+        let egress = env
+            .topology
+            .interface(by.egress)
+            .ok_or(DropReason::NoRoute)?;
+        let (mtu, segment) = (egress.plan.mtu, segment(&packet.ip)?);
+        let size = size(packet, mtu);
+        if packet.ip.ttl <= 1 {
+            self.return_error(packet, to, Cause::TtlExceeded);
+            return Err(DropReason::TtlExceeded);
+        }
+        if size == Size::TooBig {
+            self.return_error(packet, to, Cause::TooBig { mtu });
+            return Err(DropReason::TooBig);
+        }
+        mss::enforce(&env.topology, packet, egress.plan.giid);
+        clamp_mss(packet, self.inner_mtu(to.path));
+        confine(packet, &by.key, to.hit.direction, size)?;
+        if !matches!(packet.ip.payload, Payload::IcmpError(_)) {
+            let _progress = self
+                .state
+                .table
+                .touch(to.hit, segment, packet.ip.ip_len(), env.now);
+        }
+        self.send(
+            packet,
+            EgressMode::Out {
+                egress: by.egress,
+                dst: by.dst_mac,
+                src: by.src_mac,
+                size,
+            },
+        )
+    }
+
+    fn return_error(&mut self, packet: &Packet<'_>, to: &Delivery<'_>, cause: Cause) -> Option<()> {
+        build::icmp_error_allowed(packet.frame, &packet.ip).ok()?;
+        let source = self
+            .env
+            .topology
+            .interface(to.by.egress)?
+            .source_for(to.by.key.dst.ip)?
+            .ip;
+        if !self.state.limiter.allows(self.env.now) {
+            self.env.counters.drops.count(DropReason::IcmpRateLimited);
+            return None;
+        }
+        let mut error = Vec::new();
+        build::icmp_error(&mut error, packet.frame, &packet.ip, cause, source).ok()?;
+        self.seal_own(to.hit.slot, &error).ok()
+    }
+}
+
+/// Gives a packet the endpoints of its session. This applies source NAT, and keeps a peer from reaching other hosts or ports.
+fn confine(
+    packet: &mut Packet<'_>,
+    key: &FlowKey,
+    direction: Direction,
+    size: Size,
+) -> Result<(), DropReason> {
+    let (ip, FlowKey { src, dst, protocol }) = (packet.ip, *key);
+    let belongs = match ip.payload {
+        Payload::IcmpError(error) if error.embedded.key.protocol == protocol => {
+            let sender = if error.embedded.key.dst.ip == src.ip {
+                ip.src
+            } else {
+                src.ip
+            };
+            return Ok(rewrite::translate_icmp_error(
+                packet.frame,
+                &ip,
+                (sender, dst.ip),
+                (dst, src),
+            )?);
+        }
+        Payload::Tcp { .. } | Payload::Udp { .. } => true,
+        // An earlier offset could overwrite the flags of a TCP header (RFC 1858).
+        Payload::LaterFragment => {
+            protocol != types::Protocol::TCP || ip.fragment.is_some_and(|it| it.offset > 8)
+        }
+        Payload::Echo { request, .. } => request == (direction == Direction::Forward),
+        Payload::IcmpError(_)
+        | Payload::Ndp(_)
+        | Payload::OtherIcmp
+        | Payload::Vrrp
+        | Payload::Other => false,
+    };
+    if !belongs || ip.protocol != protocol {
+        return Err(DropReason::Malformed);
+    }
+    if ip.flow_key() != Some(*key) {
+        rewrite::translate(packet.frame, &ip, src, dst)?;
+    }
+    if let IpAddr::V4(inside) = ip.src
+        && src.ip != inside
+        && (ip.fragment.is_some() || size == Size::Fragments)
+    {
+        rewrite::offset_identification(packet.frame, &ip, identification_offset(inside))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! The format of an encrypted packet between waypoints: AES-256-GCM over a whole IP packet.
+//!
+//! ```text
+//!  UDP │ type (1) │ counter (3) │ sent (8) │ salt (12) │ encrypted IP packet │ tag (16)
+//!      └──────────── nonce ───────────────┘
+//! ```
+
+use core::fmt;
+
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::{hkdf, hmac};
+use types::End;
+
+use crate::bytes::array;
+
+/// Differs from the first byte of the metadata cookie.
+const TYPE: u8 = 0xe1;
+const HEADER_LEN: usize = 24;
+/// The bytes that encryption adds inside UDP.
+pub const OVERHEAD: usize = HEADER_LEN + 16;
+
+/// The random value from which a sender derives one key.
+pub type Salt = [u8; 12];
+
+/// The cleartext fields of an encrypted packet. All of them enter the nonce or the key.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Header {
+    /// Numbers the packets of one key; below 2²⁴.
+    pub counter: u32,
+    /// The sender's Unix time in microseconds.
+    pub sent_us: u64,
+    /// Selects the key.
+    pub salt: Salt,
+}
+
+impl Header {
+    /// Reads the start of a UDP payload, without authenticating it.
+    pub fn read(sealed: &[u8]) -> Option<Self> {
+        let [kind, a, b, c] = array(sealed, 0)?;
+        (kind == TYPE && sealed.len() >= OVERHEAD).then_some(Self {
+            counter: u32::from_be_bytes([0, a, b, c]),
+            sent_us: u64::from_be_bytes(array(sealed, 4)?),
+            salt: array(sealed, 12)?,
+        })
+    }
+}
+
+/// A pre-shared secret, prepared for deriving payload keys.
+#[derive(Clone)]
+pub struct Secret {
+    extracted: hkdf::Prk,
+    fingerprint: [u8; 8],
+}
+
+impl Secret {
+    /// Applies the extract step of HKDF-SHA-256 (RFC 5869).
+    pub fn new(text: &str) -> Self {
+        let digest = hmac::sign(
+            &hmac::Key::new(hmac::HMAC_SHA256, b"fingerprint"),
+            text.as_bytes(),
+        );
+        Self {
+            extracted: hkdf::Salt::new(hkdf::HKDF_SHA256, b"tandem svr payload 1")
+                .extract(text.as_bytes()),
+            fingerprint: array(digest.as_ref(), 0).unwrap_or_default(),
+        }
+    }
+
+    /// Derives a key for the packets that `sender` sends in the session `uuid`.
+    pub fn key(&self, uuid: u128, sender: End, salt: Salt) -> Option<TrafficKey> {
+        let (uuid, sender) = (uuid.to_be_bytes(), [u8::from(sender == End::Responder)]);
+        let info: [&[u8]; 3] = [&uuid, &sender, &salt];
+        let material = self.extracted.expand(&info, &AES_256_GCM).ok()?;
+        Some(TrafficKey {
+            key: LessSafeKey::new(UnboundKey::from(material)),
+            salt,
+            secret: self.fingerprint,
+        })
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret").finish_non_exhaustive()
+    }
+}
+
+/// One key of one direction of a session.
+pub struct TrafficKey {
+    key: LessSafeKey,
+    salt: Salt,
+    secret: [u8; 8],
+}
+
+impl TrafficKey {
+    /// The salt from which it was derived.
+    pub const fn salt(&self) -> Salt {
+        self.salt
+    }
+
+    /// Whether it was derived from `secret`.
+    pub fn is_from(&self, secret: &Secret) -> bool {
+        self.secret == secret.fingerprint
+    }
+
+    /// Replaces the content of `out` by the encrypted `packet`. The caller never repeats a `counter`.
+    pub fn seal(&self, counter: u32, sent_us: u64, packet: &[u8], out: &mut Vec<u8>) -> Option<()> {
+        let [0, a, b, c] = counter.to_be_bytes() else {
+            return None;
+        };
+        out.clear();
+        out.extend([TYPE, a, b, c]);
+        out.extend(sent_us.to_be_bytes());
+        out.extend(self.salt);
+        out.extend_from_slice(packet);
+        let nonce = Nonce::assume_unique_for_key(array(out, 0)?);
+        let tag = self
+            .key
+            .seal_in_place_separate_tag(nonce, Aad::empty(), out.get_mut(HEADER_LEN..)?)
+            .ok()?;
+        out.extend_from_slice(tag.as_ref());
+        Some(())
+    }
+
+    /// Appends the decrypted packet to `out`. Returns `None`, and appends nothing, if it is not authentic.
+    pub fn open(&self, sealed: &[u8], out: &mut Vec<u8>) -> Option<()> {
+        Header::read(sealed).filter(|it| it.salt == self.salt)?;
+        let (start, nonce) = (out.len(), Nonce::assume_unique_for_key(array(sealed, 0)?));
+        out.extend_from_slice(sealed.get(HEADER_LEN..)?);
+        let opened = self
+            .key
+            .open_in_place(nonce, Aad::empty(), out.get_mut(start..)?);
+        let length = opened.ok().map(|it| it.len());
+        out.truncate(start + length.unwrap_or_default());
+        length.map(drop)
+    }
+}
+
+impl fmt::Debug for TrafficKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TrafficKey").finish_non_exhaustive()
+    }
+}
