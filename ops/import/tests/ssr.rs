@@ -77,9 +77,26 @@ fn flat_statements_are_translated() {
 }
 
 #[test]
+fn a_service_keeps_a_policy_that_protects_payload() {
+    let import = with(&["service out security payroll"]);
+    assert_contains(
+        &import,
+        &["security payroll exit", "security payroll key 1 secret"],
+    );
+    assert!(subjects(&import, Security).is_empty());
+    assert_eq!(subjects(&import, Supply).len(), VALUES.len() + 1);
+
+    let import = with(&[
+        "service out security open",
+        "security open encrypt false",
+        "security open hmac-mode disabled",
+    ]);
+    supply(&import, &VALUES);
+}
+
+#[test]
 fn a_lost_protection_needs_a_decision() {
     for (line, switch) in [
-        ("service out security internal", "service out enabled"),
         ("tenant staff security internal", "service out enabled"),
         (
             "service out applies-to router router-name other",

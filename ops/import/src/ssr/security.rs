@@ -1,4 +1,4 @@
-//! Converts SSR's security policies. Tandem protects peer metadata with its own keys, and never payload.
+//! Converts SSR's security policies. Tandem protects peer metadata and payload with its own ciphers and new keys.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,18 @@ use crate::report::{NoteKind, Report};
 use crate::statement::{Statement, placeholder};
 
 pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
-    let used: BTreeSet<_> = authority
+    let mut used: BTreeSet<_> = authority
         .all("router node device-interface network-interface inter-router-security")
         .iter()
         .map(|it| it.arg().to_owned())
         .collect();
-    drop_payload_policies(authority, !used.is_empty(), report);
+    convert_payload_policies(authority, !used.is_empty(), report);
+    used.extend(
+        authority
+            .all("service security")
+            .iter()
+            .map(|it| it.arg().to_owned()),
+    );
     for router in authority.all_mut("router") {
         for policy in router.take("inter-node-security") {
             if router.all("node").len() > 1 {
@@ -28,7 +34,7 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
     }
     report.dropped(
         &authority.take_if("security", |it| !used.contains(it.arg())),
-        "no interface uses it for peer metadata",
+        "no interface or service uses it",
     );
     for name in &used {
         let policy = authority.enter("security", &[name]);
@@ -51,7 +57,7 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
                 report.note(
                     NoteKind::Security,
                     cipher,
-                    &format!("Tandem always uses {own}"),
+                    &format!("Tandem always uses {own} for metadata, and aes-gcm-256 for payload"),
                 );
             }
         }
@@ -62,7 +68,7 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
     }
 }
 
-fn drop_payload_policies(authority: &mut Statement, has_peers: bool, report: &mut Report) {
+fn convert_payload_policies(authority: &mut Statement, has_peers: bool, report: &mut Report) {
     let is_plain = |it: &&Statement| {
         it.value("encrypt") == Some("false")
             && (it.value("hmac") == Some("false") || it.value("hmac-mode") == Some("disabled"))
@@ -73,34 +79,31 @@ fn drop_payload_policies(authority: &mut Statement, has_peers: bool, report: &mu
         .filter(is_plain)
         .map(|it| it.arg().to_owned())
         .collect();
-    // Returns the line of a reference to a policy that protects payload. An undefined policy counts as one.
-    let mut drop_policy = |owner: &mut Statement| {
+    // An undefined policy counts as one that protects payload.
+    let drop_plain = |owner: &mut Statement, report: &mut Report| {
         report.dropped(
             &owner.take_if("security", |it| plain.contains(it.arg())),
             "this policy neither encrypts nor signs",
         );
-        let protective = owner.take("security");
-        for policy in &protective {
+    };
+    let mut tenant_line = None;
+    for tenant in authority.all_mut("tenant") {
+        drop_plain(tenant, report);
+        for policy in tenant.take("security") {
             report.note(
                 NoteKind::Security,
-                policy,
-                "Tandem neither encrypts nor signs payload between peers",
+                &policy,
+                "Tandem encrypts per service; set 'security' on the tenant's services",
             );
+            tenant_line = tenant_line.or(policy.line);
         }
-        protective.first()?.line
-    };
-    let of_tenants = authority
-        .all_mut("tenant")
-        .into_iter()
-        .filter_map(&mut drop_policy)
-        .min();
+    }
     for service in authority.all_mut("service") {
-        let lost = if service.child("security").is_some() {
-            drop_policy(service)
-        } else {
-            of_tenants
-        };
-        if let Some(line) = lost.filter(|_| has_peers) {
+        let inherits = service.child("security").is_none();
+        drop_plain(service, report);
+        if !has_peers {
+            report.dropped(&service.take("security"), "no interface has peers");
+        } else if let Some(line) = tenant_line.filter(|_| inherits) {
             require_decision(service, line);
         }
     }
