@@ -4,6 +4,7 @@
 
 mod chain;
 mod downloads;
+mod encryption;
 mod forgery;
 mod path_failure;
 mod streams;
@@ -45,6 +46,7 @@ const ONE_WAY: Duration = Duration::from_millis(600);
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 Needs root, two cores, ip and tc (iproute2), and nft (nftables).
+The encryption part also needs ethtool, iperf3, wireguard-go and wireguard-tools.
 
 Examples:
   tandem lab bench svr
@@ -82,6 +84,8 @@ pub enum Part {
     PathFailure,
     /// Time for downloads to resume after a router loses its state.
     Recovery,
+    /// Encrypted iperf3, compared with wireguard-go. Runs only if named.
+    Encryption,
 }
 
 /// What one way of carrying packets costs.
@@ -148,14 +152,12 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     if wants(Part::Recovery) {
         for recovery in ["packet-based", "inactivity-based"] {
             progress.step(&format!("a router loses its downloads, {recovery}"));
-            let options = PeerOptions {
-                recovery,
-                ..PeerOptions::default()
-            };
-            cases.push(bench.hub_restart(args.downloads, options)?);
-            cases.push(bench.hub_restart_behind_nat(args.downloads, options)?);
-            cases.push(bench.takeover(args.downloads, options)?);
+            cases.extend(bench.recoveries(args.downloads, recovery)?);
         }
+    }
+    if args.part.contains(&Part::Encryption) {
+        progress.step("encrypted iperf3: Tandem, then wireguard-go");
+        cases.push(bench.encrypted_throughput()?);
     }
     progress.end();
     if !ways.is_empty() {
@@ -226,6 +228,18 @@ fn alone(name: String, ours: f64, bar: String, pass: bool, details: Value) -> Ca
 }
 
 impl Measurement<'_> {
+    fn recoveries(&self, downloads: u16, recovery: &'static str) -> Result<[Case; 3]> {
+        let options = PeerOptions {
+            recovery,
+            ..PeerOptions::default()
+        };
+        Ok([
+            self.hub_restart(downloads, options)?,
+            self.hub_restart_behind_nat(downloads, options)?,
+            self.takeover(downloads, options)?,
+        ])
+    }
+
     fn tandem(&self, peers: Option<PeerOptions>) -> Result<(Figures, Loaded)> {
         let mut chain = Chain::build(self.sandbox)?;
         chain.start(peers)?;
