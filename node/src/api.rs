@@ -43,6 +43,7 @@ use crate::status::ha::{answer_ha, await_role_status};
 use crate::status::history::answer_history;
 use crate::status::interfaces::answer_interfaces;
 use crate::status::links::answer_links;
+use crate::status::multicast::answer_multicast;
 use crate::status::peers::answer_peers;
 use crate::status::platform::answer_platform;
 use crate::status::redundancy::answer_redundancy_groups;
@@ -203,6 +204,10 @@ impl ops::Node for Api {
 
     fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply> {
         Box::pin(drop_candidates(self, names))
+    }
+
+    fn multicast(&self) -> Answer<'_, proto::ops::MulticastReply> {
+        Box::pin(async { Ok(answer_multicast(&self.view)) })
     }
 
     fn dhcp(&self) -> Answer<'_, DhcpReply> {

@@ -9,6 +9,7 @@
 //! status                       read-only queries over `NodeView`
 //! redundancy quorum health     role placement, quorum loss, readiness
 //! dhcp                         DHCP and the DNS forwarder
+//! multicast                    IGMP, MLD and the multicast FIB
 //! replication routing records  session state, FRR, the journal and metric store
 //! configuration roles peer     running configuration, redundancy groups, peer messages
 //! plan probe process generate  configuration compilers and utilities
@@ -24,6 +25,7 @@ mod generate;
 mod health;
 mod local_services;
 mod monitoring;
+mod multicast;
 mod peer;
 mod plan;
 mod probe;

@@ -17,6 +17,7 @@ pub(crate) mod cluster;
 pub(crate) mod forwarding;
 pub(crate) mod host_services;
 pub(crate) mod management;
+pub(crate) mod multicast;
 pub(crate) mod nat;
 pub(crate) mod neighbors;
 mod peers;

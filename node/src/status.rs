@@ -12,6 +12,7 @@ pub(crate) mod history;
 pub(crate) mod interfaces;
 pub(crate) mod links;
 pub(crate) mod members;
+pub(crate) mod multicast;
 pub(crate) mod peers;
 pub(crate) mod platform;
 pub(crate) mod quorum;
@@ -76,6 +77,7 @@ pub(crate) struct NodeView {
     pub(crate) routing: watch::Receiver<crate::routing::View>,
     pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
     pub(crate) dhcp: crate::dhcp::Dhcp,
+    pub(crate) multicast: crate::multicast::Multicast,
     pub(crate) web: ops::web::Web,
     pub(crate) local_services: watch::Receiver<crate::local_services::Status>,
     pub(crate) records: RecordsReader,

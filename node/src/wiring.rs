@@ -27,6 +27,7 @@
 mod dhcp;
 mod inward;
 mod local;
+mod multicast;
 mod outward;
 mod routing;
 

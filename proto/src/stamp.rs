@@ -63,6 +63,7 @@ stamped!(
     MaintenanceReply,
     MembersReply,
     DhcpReply,
+    MulticastReply,
     NeighborsReply,
     PeersReply,
     ServicePathsReply,

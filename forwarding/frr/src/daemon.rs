@@ -42,6 +42,8 @@ pub enum Daemon {
     Ospf,
     /// OSPF for IPv6.
     Ospf6,
+    /// PIM for IPv4.
+    Pim,
 }
 
 /// The state of a daemon.
@@ -64,6 +66,7 @@ impl Daemon {
             .into_iter()
             .chain(bgp)
             .chain(ospf)
+            .chain(protocols.pim.iter().map(|_| Self::Pim))
     }
 
     pub(crate) const fn of(version: OspfVersion) -> Self {
@@ -78,7 +81,7 @@ impl Daemon {
         match self {
             Self::Bgp => Some(Origin::Bgp),
             Self::Ospf | Self::Ospf6 => Some(Origin::Ospf),
-            Self::Mgmt | Self::Zebra | Self::Static | Self::Bfd => None,
+            Self::Mgmt | Self::Zebra | Self::Static | Self::Bfd | Self::Pim => None,
         }
     }
 
@@ -107,6 +110,7 @@ impl fmt::Display for Daemon {
             Self::Bgp => "bgpd",
             Self::Ospf => "ospfd",
             Self::Ospf6 => "ospf6d",
+            Self::Pim => "pimd",
         })
     }
 }
@@ -240,6 +244,15 @@ impl Supervised {
     }
 }
 
+fn check_multicast_routing() -> io::Result<()> {
+    if Path::new("/proc/self/net/ip_mr_vif").exists() {
+        return Ok(());
+    }
+    Err(io::Error::other(
+        "the kernel has no multicast routing (CONFIG_IP_MROUTE)",
+    ))
+}
+
 /// Starts a daemon from the namespace thread. Returns the process and its output.
 fn spawn(
     daemon: Daemon,
@@ -248,6 +261,9 @@ fn spawn(
     (user, group): (&str, u32),
     has_mgmtd: bool,
 ) -> io::Result<(Child, pipe::Receiver)> {
+    if daemon == Daemon::Pim {
+        check_multicast_routing()?;
+    }
     // mgmtd has no -f option. It would also read the files of zebra and staticd if they were beside its own.
     let directory = if daemon == Daemon::Mgmt {
         CONFIGURATION

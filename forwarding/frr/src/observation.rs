@@ -94,6 +94,10 @@ impl Observation {
         for daemon in plan.daemons() {
             let lacks = seen.ask(home, plan, daemon).await;
             seen.awake.extend(lacks.is_ok().then_some(daemon));
+            // Unicast convergence does not wait for pimd.
+            if daemon == Daemon::Pim {
+                continue;
+            }
             let lacks = lacks.unwrap_or_else(|_| vec![daemon.to_string()]);
             awaited.extend(lacks.into_iter().map(|words| (daemon.origin(), words)));
         }
@@ -134,7 +138,9 @@ impl Observation {
                 self.absent.extend(absent.map(|it| (Origin::Bgp, it)));
                 return Ok(awaited.into_iter().flatten().collect());
             }
-            Daemon::Mgmt | Daemon::Zebra | Daemon::Static | Daemon::Bfd => return Ok(Vec::new()),
+            Daemon::Mgmt | Daemon::Zebra | Daemon::Static | Daemon::Bfd | Daemon::Pim => {
+                return Ok(Vec::new());
+            }
         };
         let found = adjacencies(version, &vty.show(question).await?);
         let spoken = plan.adjacent.iter().filter(|(its, _)| *its == version);

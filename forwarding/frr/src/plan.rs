@@ -3,6 +3,7 @@
 
 mod bgp;
 mod ospf;
+mod pim;
 mod route_map;
 mod stanza;
 
@@ -65,6 +66,9 @@ impl Plan {
             plan.texts.insert(Daemon::Bgp, bgp::text(setting, config));
             plan.texts
                 .extend(bgp::bfd(setting).map(|text| (Daemon::Bfd, text)));
+        }
+        if let Some(config) = &setting.protocols.pim {
+            plan.texts.insert(Daemon::Pim, pim::text(setting, config));
         }
         for config in &setting.protocols.ospf {
             let text = ospf::text(setting, config);

@@ -22,7 +22,7 @@ pub async fn take_leave(home: &Path, daemons: &[Daemon], clock: Clock) {
             Daemon::Bgp => &["router bgp", "bgp shutdown"],
             Daemon::Ospf => &["no router ospf"],
             Daemon::Ospf6 => &["no router ospf6"],
-            Daemon::Mgmt | Daemon::Zebra | Daemon::Static | Daemon::Bfd => continue,
+            Daemon::Mgmt | Daemon::Zebra | Daemon::Static | Daemon::Bfd | Daemon::Pim => continue,
         };
         let lines: Vec<_> = lines.iter().map(|&line| line.to_owned()).collect();
         let told = async { Vty::open(home, daemon).await?.configure(&lines).await };

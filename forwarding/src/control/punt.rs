@@ -86,6 +86,17 @@ impl PuntHandle {
         }
     }
 
+    /// Passes a frame to FRR, if it runs, as if it had arrived on `interface`.
+    pub fn send_to_frr(&self, interface: Giid, frame: Vec<u8>) {
+        let queues = self.0.shared.punt_queues.load();
+        if let Some(queue) = queues.get(&interface)
+            && !queue.is_closed()
+            && queue.offer((frame, Offload::None)).is_err()
+        {
+            self.count_drop(DropReason::QueueFull);
+        }
+    }
+
     /// Counts a packet that a local service has dropped.
     pub fn count_drop(&self, reason: DropReason) {
         if let Some(worker) = self.0.pool.load().workers.first() {

@@ -24,6 +24,11 @@ impl RoutesHandle<'_> {
         before
     }
 
+    /// Replaces the multicast FIB.
+    pub fn publish_multicast(self, table: Arc<multicast::Table>) {
+        self.0.shared.multicast.table.store(table);
+    }
+
     /// Those of [`NextHops::probed`](crate::NextHops::probed) that have stopped answering ARP or neighbour solicitations.
     #[must_use]
     pub fn silent_gateways(self) -> BTreeSet<Hop> {

@@ -68,6 +68,8 @@ fn is_for_router(frame: &[u8], accepted: &[MacAddr]) -> bool {
     };
     let (destination, source) = (MacAddr(*destination), rest.first_chunk::<6>());
     let is_wanted = accepted.contains(&destination)
+        || (matches!(destination.0, [0x01, 0x00, 0x5e, ..] | [0x33, 0x33, ..])
+            && accepted.contains(&MacAddr::ALL_MULTICAST))
         || (destination == MacAddr::BROADCAST
             && (frame.get(12..14) == Some(&ARP) || is_dhcp(frame)));
     is_wanted && source.is_some_and(|source| !accepted.contains(&MacAddr(*source)))

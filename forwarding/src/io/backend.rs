@@ -99,6 +99,7 @@ pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
         .virtual_mac_v4
         .into_iter()
         .chain(plan.virtual_mac_v6)
+        .chain(plan.group_macs.iter().copied())
         .collect();
     // IGMP queries go to 224.0.0.1.
     macs.push(MacAddr([0x01, 0x00, 0x5e, 0, 0, 1]));

@@ -78,6 +78,8 @@ pub struct InterfacePlan {
     pub source_nat: bool,
     /// NAT addresses on its link that are not in `addresses`. They are announced, and their solicited-node groups joined.
     pub nat_addresses: Vec<IpAddr>,
+    /// Group addresses that it receives besides those of the router's own protocols.
+    pub group_macs: Vec<MacAddr>,
 }
 
 impl Default for InterfacePlan {
@@ -98,6 +100,7 @@ impl Default for InterfacePlan {
             tenant: None,
             source_nat: false,
             nat_addresses: Vec::new(),
+            group_macs: Vec::new(),
         }
     }
 }

@@ -138,6 +138,8 @@ pub struct Speaker {
     pub bfd: BTreeSet<IpAddr>,
     /// OSPF on these interfaces.
     pub ospf: BTreeSet<Giid>,
+    /// PIM on these interfaces.
+    pub pim: BTreeSet<Giid>,
 }
 
 impl Speaker {
@@ -150,6 +152,7 @@ impl Speaker {
             Payload::Udp { .. } => wire::bfd::is_control(ip) && self.bfd.contains(&ip.src),
             Payload::Other | Payload::LaterFragment => {
                 ip.protocol == Protocol::OSPF && self.ospf.contains(&interface)
+                    || ip.protocol == Protocol::PIM && self.pim.contains(&interface)
             }
             // For the path's MTU.
             Payload::IcmpError(error) => {

@@ -74,14 +74,19 @@ pub(super) fn check_martian(ip: &IpPacket) -> Result<(), DropReason> {
 
 /// The same for those that a peer names.
 pub(super) fn check_addresses(src: IpAddr, dst: IpAddr) -> Result<(), DropReason> {
-    if is_martian(src) || is_multicast(src) {
-        return Err(DropReason::MartianSource);
-    }
+    check_source(src)?;
     if is_multicast(dst) {
         return Err(DropReason::Multicast);
     }
     if is_martian(dst) {
         return Err(DropReason::MartianDestination);
+    }
+    Ok(())
+}
+
+pub(super) fn check_source(src: IpAddr) -> Result<(), DropReason> {
+    if is_martian(src) || is_multicast(src) {
+        return Err(DropReason::MartianSource);
     }
     Ok(())
 }

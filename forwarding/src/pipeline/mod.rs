@@ -3,6 +3,7 @@
 //! ```text
 //!  frame ─► parse ─► ingress ─► arp_nd
 //!                       ├─► punt (routing protocols, DHCP, router solicitations)
+//!                       ├─► multicast (IGMP, MLD, routable groups)
 //!                       ├─► steer, migrate (find the owning shard)
 //!                       ├─► session_lookup ── hit ─────────────────────┐ (revalidate, cross_node)
 //!                       │        │ miss                                │
@@ -29,6 +30,7 @@ mod inject;
 mod local;
 mod migrate;
 mod mss;
+mod multicast;
 mod offload;
 mod punt;
 mod return_path;
@@ -163,9 +165,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Consumed);
         }
         let is_group = packet.ip.dst_mac.is_group();
-        if is_group && wire::membership::is_query(packet.frame, &packet.ip) {
-            self.out.membership_queried(interface.plan.giid);
-            return Ok(Outcome::Consumed);
+        if is_group && let Some(outcome) = self.multicast(interface, packet)? {
+            return Ok(outcome);
         }
         match self.check_ingress(interface, &packet.ip) {
             Err(DropReason::Standby) => return self.flooded(interface, packet),

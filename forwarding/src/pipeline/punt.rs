@@ -83,7 +83,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.pass_one_armed(interface, packet)
     }
 
-    fn offer(
+    pub(super) fn offer(
         &self,
         service: PuntService,
         interface: &Interface,
@@ -168,6 +168,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let service = match flow.protocol {
             Protocol::TCP => PuntService::Bgp,
             Protocol::UDP => PuntService::Bfd,
+            Protocol::PIM => PuntService::Pim,
             Protocol(_) => PuntService::Ospf,
         };
         self.env

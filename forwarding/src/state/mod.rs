@@ -7,6 +7,7 @@ pub(crate) mod fragments;
 pub(crate) mod limiter;
 pub(crate) mod local;
 mod migration;
+pub mod multicast;
 pub(crate) mod nat_batch;
 pub(crate) mod offload;
 pub mod outbox;

@@ -29,6 +29,12 @@ pub enum PuntService {
     Ospf,
     /// BFD, for FRR.
     Bfd,
+    /// PIM, for FRR.
+    Pim,
+    /// Copies of multicast data, for FRR.
+    PimData,
+    /// IGMP and MLD.
+    Membership,
     /// Router solicitations.
     RouterDiscovery,
     /// IPv4 UDP to port 67, whatever its addresses.
@@ -46,9 +52,10 @@ impl PuntService {
     pub const fn limit(self) -> (u32, u32) {
         match self {
             Self::Bgp => (50_000, 2_000),
-            Self::Ospf => (10_000, 500),
+            Self::Ospf | Self::Pim | Self::PimData => (10_000, 500),
             Self::Bfd => (10_000, 200),
             Self::RouterDiscovery => (100, 50),
+            Self::Membership => (1_000, 1_024),
             Self::DhcpServer => (1_000, 500),
             Self::DhcpClient => (100, 100),
             Self::Dns => (5_000, 500),

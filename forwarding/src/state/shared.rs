@@ -24,6 +24,7 @@ use crate::model::routing::Routing;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
 use crate::peers::{InheritedPeers, Peers};
+use crate::state::multicast::Multicast;
 use crate::state::punt::PuntPath;
 use crate::state::steering::Steering;
 
@@ -37,6 +38,8 @@ pub struct Shared {
     pub neighbors: ArcSwap<NeighborMap>,
     /// Routes and routing protocols, as the node last published them.
     pub routing: ArcSwap<Routing>,
+    /// The multicast FIB.
+    pub multicast: Multicast,
     /// The paths to peers, as the first shard last published them.
     pub peers: ArcSwap<Peers>,
     /// Tells this start from all others, for peers.
@@ -90,6 +93,7 @@ impl Shared {
             steering,
             neighbors: ArcSwap::default(),
             routing: ArcSwap::default(),
+            multicast: Multicast::default(),
             peers: ArcSwap::default(),
             boot: rand::random(),
             clock_lead_ms: AtomicU64::new(0),

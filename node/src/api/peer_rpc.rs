@@ -59,6 +59,13 @@ async fn handle_request(ctx: &Api, question: Request, place: &NodeSlot) -> Optio
         }
         Request::Leases(update) => encode(ctx.view.dhcp.receive(&update).await),
         Request::Applied(revision) => encode(await_running(&ctx.view, revision).await),
+        Request::Multicast(snapshot) => {
+            ctx.view
+                .multicast
+                .lock()
+                .install(snapshot, ctx.view.clock.now());
+            encode(())
+        }
         Request::Journal(known) => encode(beyond(&known)),
         Request::JournalInWords(known) => encode(
             beyond(&known)

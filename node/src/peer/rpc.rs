@@ -37,6 +37,8 @@ pub(crate) enum Request {
     Leases(dhcp::Update),
     /// Waits until this revision is applied: `bool`, false after a timeout.
     Applied(types::Revision),
+    /// The sender's multicast memberships and routes: `()`.
+    Multicast(multicast::Snapshot),
 }
 
 impl Request {

@@ -64,6 +64,11 @@ pub(crate) fn compile(
         limits: router.session_limits,
     };
     super::nat::add_announced(&mut plan.interfaces, plan.policy.nat());
+    for interface in &mut plan.interfaces {
+        if super::multicast::is_enabled(router, interface.giid) {
+            interface.group_macs.push(types::MacAddr::ALL_MULTICAST);
+        }
+    }
     (plan, computed.unresolved)
 }
 
@@ -158,6 +163,7 @@ fn interface(
         tenant: network.tenant.clone(),
         source_nat: network.source_nat,
         nat_addresses: Vec::new(),
+        group_macs: Vec::new(),
     }
 }
 

@@ -270,6 +270,13 @@ impl Run {
         };
         let with_bfd = setting.neighbors().filter(|it| it.bfd.is_some());
         self.speaker = Arc::new(Speaker {
+            pim: protocols
+                .pim
+                .iter()
+                .flat_map(|it| &it.interfaces)
+                .filter(|it| !it.is_passive)
+                .map(|it| it.giid)
+                .collect(),
             bgp: setting.neighbors().map(|it| it.address).collect(),
             bfd: with_bfd.map(|it| it.address).collect(),
             ospf: setting.adjacent().map(|(_, interface)| interface).collect(),

@@ -98,10 +98,12 @@ pub(super) fn start(
         routing,
         conditions,
         records: parts.records.reader(),
+        multicast: Arc::default(),
         dhcp,
         web: ops::web::Web::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
+    super::multicast::start(parts, &view, subsystem);
     Ok(start_api(parts, view, routing_orders, subsystem))
 }
 

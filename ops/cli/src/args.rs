@@ -162,6 +162,27 @@ Examples:
   tandem show dhcp --rows all
   tandem show dhcp --json | jq '.leases[] | {address, host_name}'")]
     Dhcp(ShowOptions),
+    /// Show IGMP and MLD interfaces and group memberships.
+    #[command(
+        visible_alias = "mld",
+        after_help = "\
+Examples:
+  tandem show igmp --rows all
+  tandem show igmp --json | jq .memberships"
+    )]
+    Igmp(ShowOptions),
+    /// Show the PIM state, neighbors and rendezvous points.
+    #[command(after_help = "\
+Examples:
+  tandem show pim --rows all
+  tandem show pim --json | jq .pim_neighbors")]
+    Pim(ShowOptions),
+    /// Show multicast routes.
+    #[command(after_help = "\
+Examples:
+  tandem show mroute --rows all
+  tandem show mroute --json | jq .routes")]
+    Mroute(ShowOptions),
     /// Show the status and quality of paths to Secure Vector Routing peers.
     #[command(after_help = "\
 Examples:
@@ -255,6 +276,9 @@ impl ShowCommand {
             | Self::Metrics(MetricsView::Retention(options))
             | Self::Neighbors(options)
             | Self::Dhcp(options)
+            | Self::Igmp(options)
+            | Self::Pim(options)
+            | Self::Mroute(options)
             | Self::Peers(options)
             | Self::ServicePath(options)
             | Self::Platform(options)

@@ -9,10 +9,10 @@ use std::time::Duration;
 use proto::ops::{
     ShowAlarmsRequest, ShowClusterRequest, ShowConfigHistoryRequest, ShowDhcpRequest,
     ShowDropsRequest, ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest,
-    ShowHaLinksRequest, ShowHaRequest, ShowInterfacesRequest, ShowNeighborsRequest,
-    ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest, ShowRedundancyGroupsRequest,
-    ShowRetentionRequest, ShowRoutingRequest, ShowServicePathsRequest, ShowStatsRequest,
-    ShowVersionRequest, ShowVrrpRequest,
+    ShowHaLinksRequest, ShowHaRequest, ShowInterfacesRequest, ShowMulticastRequest,
+    ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest,
+    ShowRedundancyGroupsRequest, ShowRetentionRequest, ShowRoutingRequest, ShowServicePathsRequest,
+    ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
 };
 
 use crate::args::{HaView, RibPart, SessionsArgs, ShowCommand, SystemView, UtilizationView};
@@ -302,6 +302,18 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
         ShowCommand::Drops(_) => ask!(show_drops, ShowDropsRequest {}),
         ShowCommand::Config(args) => ask!(show_config, requests::config(args)),
         ShowCommand::Dhcp(_) => ask!(show_dhcp, ShowDhcpRequest {}),
+        ShowCommand::Igmp(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| Part(
+            it,
+            view::igmp
+        )),
+        ShowCommand::Pim(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| Part(
+            it,
+            view::pim
+        )),
+        ShowCommand::Mroute(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| Part(
+            it,
+            view::mroute
+        )),
         ShowCommand::Neighbors(_) => ask!(show_neighbors, ShowNeighborsRequest {}),
         ShowCommand::Processors(_) => ask!(show_processors, ShowProcessorsRequest {}),
         ShowCommand::Platform(_) => ask!(show_platform, ShowPlatformRequest {}),

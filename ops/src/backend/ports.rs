@@ -85,6 +85,8 @@ pub trait Node: Send + Sync + 'static {
     fn config(&self, candidate: Option<String>) -> Answer<'_, ConfigReply>;
     /// Resolved neighbours; [`crate::view::neighbors`] makes the reply from records.
     fn neighbors(&self) -> Answer<'_, NeighborsReply>;
+    /// IGMP and MLD memberships, PIM neighbours and multicast routes.
+    fn multicast(&self) -> Answer<'_, proto::ops::MulticastReply>;
     /// DHCP servers, relay agents, clients and leases.
     fn dhcp(&self) -> Answer<'_, DhcpReply>;
     /// The paths to peers.

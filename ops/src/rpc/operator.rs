@@ -164,6 +164,13 @@ impl Operator for Api {
         self.answer(self.node()?.config(candidate)).await
     }
 
+    async fn show_multicast(
+        &self,
+        _: Request<proto::ops::ShowMulticastRequest>,
+    ) -> Reply<proto::ops::MulticastReply> {
+        self.answer(self.node()?.multicast()).await
+    }
+
     async fn show_dhcp(&self, _: Request<ShowDhcpRequest>) -> Reply<DhcpReply> {
         self.answer(self.node()?.dhcp()).await
     }

@@ -5,6 +5,7 @@
 mod dhcp;
 mod management;
 mod members;
+mod multicast;
 mod pages;
 mod peers;
 mod redundancy;
@@ -331,6 +332,10 @@ impl Node for Sample {
                 ..DropCandidatesReply::default()
             })
         })
+    }
+
+    fn multicast(&self) -> Answer<'_, proto::ops::MulticastReply> {
+        Box::pin(async { Ok(multicast::reply()) })
     }
 
     fn dhcp(&self) -> Answer<'_, DhcpReply> {

@@ -23,6 +23,7 @@ pub mod host_service;
 pub mod interface;
 pub mod kind;
 pub mod metrics;
+pub mod multicast;
 pub mod nat;
 pub mod node;
 pub mod ospf;

@@ -12,6 +12,7 @@ mod host_service;
 mod interface;
 mod lease;
 mod monitoring;
+mod multicast;
 mod nat;
 mod peer;
 mod router;
@@ -34,6 +35,7 @@ pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use lease::LeasedAddress;
 pub use monitoring::{KeptProfile, MatchType, Monitoring, Shelf};
+pub use multicast::{MembershipInterface, Pim, PimInterface, is_group_range};
 pub use nat::{BidirectionalNat, NatPool, PoolEntry, PoolType};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{

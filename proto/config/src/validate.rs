@@ -15,6 +15,7 @@ mod group;
 mod host_interface;
 mod host_service;
 mod monitoring;
+mod multicast;
 mod nat;
 mod node;
 mod pair;
@@ -124,6 +125,7 @@ impl Candidate {
 fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut Findings) {
     tenant::check(authority, routers, findings);
     service::check(authority, findings);
+    multicast::check(authority, routers, findings);
     peer::check_securities(authority, findings);
     access::check(authority, findings);
     monitoring::check_authority(authority, findings);

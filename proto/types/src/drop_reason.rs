@@ -98,6 +98,8 @@ drop_reasons! {
     HostServiceDenied "host-service-denied" "The access policy of a host-service does not admit the sender.",
     PuntRateLimited "punt-rate-limited" "The packet was for a local service, and exceeded that service's rate limit.",
     NatNoPool "nat-no-pool" "The source NAT pool has no entry for the session's tenant and address family.",
+    MulticastNoReceiver "multicast-no-receiver" "No other interface has a permitted receiver for the multicast group and source.",
+    MulticastLimit "multicast-limit" "An IGMP or MLD join exceeded the membership limit of the interface or the router.",
 }
 
 impl fmt::Display for DropReason {

@@ -13,6 +13,8 @@ pub struct Protocol(pub u8);
 impl Protocol {
     /// ICMP for IPv4 (RFC 792).
     pub const ICMP: Self = Self(1);
+    /// IGMP.
+    pub const IGMP: Self = Self(2);
     /// TCP (RFC 9293).
     pub const TCP: Self = Self(6);
     /// UDP (RFC 768).
@@ -21,6 +23,8 @@ impl Protocol {
     pub const ICMPV6: Self = Self(58);
     /// OSPF of both versions.
     pub const OSPF: Self = Self(89);
+    /// PIM.
+    pub const PIM: Self = Self(103);
     /// VRRP (RFC 9568).
     pub const VRRP: Self = Self(112);
 

@@ -17,6 +17,8 @@ pub struct MacAddr(pub [u8; 6]);
 impl MacAddr {
     /// ff:ff:ff:ff:ff:ff.
     pub const BROADCAST: Self = Self([0xff; 6]);
+    /// Stands for every group address in a receive filter.
+    pub const ALL_MULTICAST: Self = Self([1, 0, 0, 0, 0, 0]);
     /// 00:00:00:00:00:00, "unknown" in ARP.
     pub const ZERO: Self = Self([0; 6]);
     /// Of the devices by which the routing stack knows the network-interfaces; never seen on a wire.

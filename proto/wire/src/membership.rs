@@ -1,8 +1,10 @@
-//! Multicast membership reports for the router's own groups.
+//! IGMP and MLD.
 //!
-//! Reports use IGMP version 2 (RFC 2236) and MLD version 1 (RFC 2710), which queriers of the later versions must accept too.
+//! Reports for the router's own groups use IGMP version 2 (RFC 2236) and MLD version 1 (RFC 2710), which queriers of the later versions must accept too.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+mod message;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use types::{MacAddr, Protocol};
 
@@ -10,7 +12,8 @@ use crate::checksum::Sum;
 use crate::ethernet::{self, EtherType};
 use crate::{IpPacket, ipv6};
 
-const IGMP: Protocol = Protocol(2);
+pub use message::{Message, ROBUSTNESS, Record, RecordKind, Sender, is_message};
+
 const IGMP_QUERY: u8 = 0x11;
 const IGMP_REPORT: u8 = 0x16;
 const MLD_QUERY: u8 = 130;
@@ -24,51 +27,81 @@ pub fn is_query(frame: &[u8], packet: &IpPacket) -> bool {
     packet.ttl == 1
         && matches!(
             kind,
-            (IGMP, Some(&IGMP_QUERY)) | (Protocol::ICMPV6, Some(&MLD_QUERY))
+            (Protocol::IGMP, Some(&IGMP_QUERY)) | (Protocol::ICMPV6, Some(&MLD_QUERY))
         )
 }
 
 /// Writes an IGMP report for `group`. `source` may be 0.0.0.0 (RFC 4541 §2.1.1).
 pub fn igmp_report(out: &mut Vec<u8>, mac: MacAddr, source: Ipv4Addr, group: Ipv4Addr) {
-    const ROUTER_ALERT: [u8; 4] = [0x94, 4, 0, 0];
-    out.clear();
-    ethernet::Header {
-        dst: MacAddr::multicast_v4(group),
-        src: mac,
-        ether_type: EtherType::IPV4,
-    }
-    .write(out);
-    // Six header words, 32 bytes in all, DF, TTL 1.
-    let header = [0x46, 0xc0, 0, 32, 0, 0, 0x40, 0, 1, IGMP.0];
-    let rest = [source.octets(), group.octets(), ROUTER_ALERT];
-    append_with_checksum(out, Sum::new(), &header, rest.as_flattened());
-    append_with_checksum(out, Sum::new(), &[IGMP_REPORT, 0], &group.octets());
+    write_frame(
+        out,
+        mac,
+        (source.into(), group.into()),
+        [IGMP_REPORT, 0],
+        &group.octets(),
+    );
 }
 
 /// Writes an MLD report for `group`, from the link-local address of `mac`.
 pub fn mld_report(out: &mut Vec<u8>, mac: MacAddr, group: Ipv6Addr) {
-    const ROUTER_ALERT: [u8; 8] = [Protocol::ICMPV6.0, 0, 5, 2, 0, 0, 1, 0];
-    const LENGTH: u16 = 24;
-    let src = mac.link_local();
-    out.clear();
-    ethernet::Header {
-        dst: MacAddr::multicast_v6(group),
-        src: mac,
-        ether_type: EtherType::IPV6,
-    }
-    .write(out);
-    ipv6::Outgoing {
-        traffic_class: 0,
-        hop_limit: 1,
-        protocol: HOP_BY_HOP,
-        src,
-        dst: group,
-    }
-    .write(8 + LENGTH, out);
-    out.extend_from_slice(&ROUTER_ALERT);
-    let pseudo = Sum::new().pseudo_v6((src, group), Protocol::ICMPV6, LENGTH.into());
     let body = [[0; 4].as_slice(), &group.octets()].concat();
-    append_with_checksum(out, pseudo, &[MLD_REPORT, 0], &body);
+    write_frame(
+        out,
+        mac,
+        (mac.link_local().into(), group.into()),
+        [MLD_REPORT, 0],
+        &body,
+    );
+}
+
+/// Writes a message with a TTL of 1 and the Router Alert option. Its checksum lies between `head` and `body`.
+fn write_frame(
+    out: &mut Vec<u8>,
+    mac: MacAddr,
+    ends: (IpAddr, IpAddr),
+    head: [u8; 2],
+    body: &[u8],
+) {
+    const ROUTER_ALERT_V4: [u8; 4] = [0x94, 4, 0, 0];
+    const ROUTER_ALERT_V6: [u8; 8] = [Protocol::ICMPV6.0, 0, 5, 2, 0, 0, 1, 0];
+    let length = u16::try_from(4 + body.len()).unwrap_or(u16::MAX);
+    out.clear();
+    let pseudo = match ends {
+        (IpAddr::V4(src), IpAddr::V4(dst)) => {
+            ethernet::Header {
+                dst: MacAddr::multicast_v4(dst),
+                src: mac,
+                ether_type: EtherType::IPV4,
+            }
+            .write(out);
+            // Six header words, DF, TTL 1.
+            let [high, low] = length.saturating_add(24).to_be_bytes();
+            let header = [0x46, 0xc0, high, low, 0, 0, 0x40, 0, 1, Protocol::IGMP.0];
+            let rest = [src.octets(), dst.octets(), ROUTER_ALERT_V4];
+            append_with_checksum(out, Sum::new(), &header, rest.as_flattened());
+            Sum::new()
+        }
+        (IpAddr::V6(src), IpAddr::V6(dst)) => {
+            ethernet::Header {
+                dst: MacAddr::multicast_v6(dst),
+                src: mac,
+                ether_type: EtherType::IPV6,
+            }
+            .write(out);
+            ipv6::Outgoing {
+                traffic_class: 0,
+                hop_limit: 1,
+                protocol: HOP_BY_HOP,
+                src,
+                dst,
+            }
+            .write(length.saturating_add(8), out);
+            out.extend_from_slice(&ROUTER_ALERT_V6);
+            Sum::new().pseudo_v6((src, dst), Protocol::ICMPV6, length.into())
+        }
+        _ => return,
+    };
+    append_with_checksum(out, pseudo, &head, body);
 }
 
 fn append_with_checksum(out: &mut Vec<u8>, start: Sum, before: &[u8], after: &[u8]) {

@@ -28,6 +28,8 @@ mod fpm;
 mod heartbeat;
 #[path = "../fuzz/src/icmp_error.rs"]
 mod icmp_error;
+#[path = "../fuzz/src/membership.rs"]
+mod membership;
 #[path = "../fuzz/src/mutation.rs"]
 mod mutation;
 #[path = "../fuzz/src/ndp.rs"]
@@ -71,6 +73,11 @@ fn bfd_packets_hold_their_claims_on_changed_seeds() {
 #[test]
 fn dhcp_messages_round_trip_on_changed_seeds() {
     mutation::on_changed_seeds("dhcp", COUNT, dhcp::run);
+}
+
+#[test]
+fn igmp_and_mld_round_trip_on_changed_seeds() {
+    mutation::on_changed_seeds("membership", COUNT, membership::run);
 }
 
 #[test]

@@ -135,7 +135,9 @@ impl PacketSocket {
 
     /// Adds `mac` to the device's filter, and opens the filter wholly where it has no room.
     pub(super) fn accept(&self, mac: MacAddr) -> io::Result<()> {
-        let kind = if mac.is_group() {
+        let kind = if mac == MacAddr::ALL_MULTICAST {
+            libc::PACKET_MR_ALLMULTI
+        } else if mac.is_group() {
             libc::PACKET_MR_MULTICAST
         } else {
             libc::PACKET_MR_UNICAST

@@ -103,6 +103,7 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     route(Method::GET, "/sessions", "ShowSessions", RouteKind::Pages("sessions")),
     get("/interfaces", "ShowInterfaces"),
     get("/dhcp", "ShowDhcp"),
+    get("/multicast", "ShowMulticast"),
     get("/neighbors", "ShowNeighbors"),
     get("/peers", "ShowPeers"),
     get("/service-paths", "ShowServicePaths"),

@@ -234,6 +234,7 @@ pub static SERVICE: Branch = Branch {
         Item::Branch(&TRANSPORT),
         Item::Branch(&IP_PROTOCOL),
         Item::Branch(&ACCESS_POLICY),
+        Item::Branch(&super::multicast::SENDER_POLICY),
         Item::Leaf(&SERVICE_SOURCE_NAT),
         Item::Leaf(&super::service_path::SOURCE_AFFINITY),
         Item::Leaf(&SERVICE_POLICY_REF),

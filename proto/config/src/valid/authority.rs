@@ -71,6 +71,8 @@ pub struct Service {
     pub transports: Vec<Transport>,
     /// Who is let in and who is not. The entry with the most specific source decides.
     pub access: Vec<AccessPolicy>,
+    /// Who may send to its multicast groups.
+    pub multicast_senders: Vec<AccessPolicy>,
     /// Whether sessions of this service may be translated.
     pub source_nat: SourceNat,
     /// The security policy whose keys encrypt it between peers.

@@ -39,6 +39,8 @@ pub struct Router {
     pub static_routes: Vec<StaticRoute>,
     /// The routing protocols; `None` if it speaks none.
     pub protocols: Option<Protocols>,
+    /// The IGMP and MLD interfaces.
+    pub membership_interfaces: Vec<super::MembershipInterface>,
     /// What it keeps about itself, and when it complains.
     pub monitoring: Monitoring,
     /// How it is looked at over HTTPS.

@@ -22,6 +22,8 @@ pub struct Protocols {
     pub bgp: Option<Bgp>,
     /// OSPF, each version once at most.
     pub ospf: Vec<Ospf>,
+    /// PIM.
+    pub pim: Option<super::Pim>,
 }
 
 /// Who runs the routing stack.

@@ -8,6 +8,7 @@ mod authority;
 mod host_service;
 mod interface;
 mod monitoring;
+mod multicast;
 mod nat;
 mod peer;
 mod router;

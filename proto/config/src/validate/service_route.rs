@@ -45,7 +45,11 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
             check_families(router, routes, service, findings);
         }
         let enabled = service.peek(&SERVICE_ENABLED) == Some(true);
-        if enabled && !delivered.contains_key(name) && !super::service::is_deny_rule(service) {
+        if enabled
+            && !delivered.contains_key(name)
+            && !super::service::is_deny_rule(service)
+            && !super::multicast::delivers(router, service)
+        {
             findings.warning(router.block.complain(
                 format!(
                     "no service-route delivers service {name}, so its packets are dropped here"

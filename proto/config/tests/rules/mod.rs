@@ -17,6 +17,7 @@ mod dhcp;
 mod group;
 mod local_services;
 mod monitoring;
+mod multicast;
 mod nat;
 mod node;
 mod pair;

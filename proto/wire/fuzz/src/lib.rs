@@ -8,6 +8,7 @@ pub mod fabric;
 pub mod fpm;
 pub mod heartbeat;
 pub mod icmp_error;
+pub mod membership;
 pub mod mutation;
 pub mod ndp;
 pub mod packet;

@@ -99,6 +99,10 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
         source_affinity: block.get(&crate::schema::service_path::SOURCE_AFFINITY)?,
         transports: transports(block)?,
         access: each(block.blocks(&ACCESS_POLICY), access)?,
+        multicast_senders: each(
+            block.blocks(&crate::schema::multicast::SENDER_POLICY),
+            access,
+        )?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
         security: block.find(&crate::schema::peer::SERVICE_SECURITY)?,
         transport_state_enforcement: enforcement

@@ -68,6 +68,7 @@ pub(super) fn router<'a>(
         nat_pools: super::nat::pools(block)?,
         static_routes: each(static_routes, |route| static_route(view, route))?,
         protocols: routing::protocols(view)?,
+        membership_interfaces: super::multicast::membership_interfaces(view)?,
         monitoring: monitoring::monitoring(authority, block)?,
         api: api::api(block)?,
         collector: super::telemetry::collector(block)?,

@@ -24,6 +24,7 @@ pub(super) fn protocols(router: &Router<'_>) -> Result<Option<Protocols>, Proble
         routing
             .block(&bgp::BGP)
             .or(routing.block(&ospf::OSPF))
+            .or(routing.block(&crate::schema::multicast::PIM))
             .is_some()
     };
     let Some(routing) = router.block.block(&ROUTING).filter(speaks) else {
@@ -35,6 +36,7 @@ pub(super) fn protocols(router: &Router<'_>) -> Result<Option<Protocols>, Proble
         router_id: routing.get(&ROUTER_ID)?,
         placement: ha.get(&PREFER)?,
         hold_fib_time: Duration::from_secs(ha.get(&HOLD_FIB_TIME)?),
+        pim: super::multicast::pim(router, routing)?,
         bgp: bgp.transpose()?,
         ospf: each(routing.blocks(&ospf::OSPF), |block| ospf(router, block))?,
     }))

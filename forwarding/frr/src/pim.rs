@@ -1,0 +1,107 @@
+//! Reads the routes and neighbours of pimd. Zebra does not send multicast routes by FPM.
+
+use std::path::Path;
+
+use multicast::{Channel, PimRoute, PimState};
+use serde_json::Value;
+use types::Giid;
+
+use crate::daemon::Daemon;
+use crate::vty::Vty;
+
+/// Bounds the table and the snapshots for the other node.
+const MAX_ROUTES: usize = 8192;
+const MAX_NEIGHBORS: usize = 256;
+/// The kernel's device for Register messages.
+const REGISTER_DEVICE: &str = "pimreg";
+
+/// Queries the pimd whose socket is in `home`. Returns `None` if it does not answer.
+pub async fn pim_state(home: &Path) -> Option<PimState> {
+    let mut vty = Vty::open(home, Daemon::Pim).await.ok()?;
+    let routes = vty.show("ip mroute").await.ok()?;
+    Some(parse(&routes, &vty.show("ip pim neighbor").await.ok()?))
+}
+
+fn parse(routes: &Value, neighbors: &Value) -> PimState {
+    let mut routes: Vec<_> = nested(routes).filter_map(route).collect();
+    // At the limit, routes without receivers are left out first.
+    routes.sort_by_key(|(_, it)| it.egress.is_empty());
+    let neighbors = nested(neighbors)
+        .filter_map(|(device, address, _)| Some((interface(device)?, address.parse().ok()?)));
+    PimState {
+        routes: routes.into_iter().take(MAX_ROUTES).collect(),
+        neighbors: neighbors.take(MAX_NEIGHBORS).collect(),
+    }
+}
+
+fn route((group, source, entry): (&str, &str, &Value)) -> Option<(Channel, PimRoute)> {
+    let source = if source == "*" {
+        None
+    } else {
+        Some(source.parse().ok()?)
+    };
+    let devices = || {
+        entry
+            .get("oil")
+            .into_iter()
+            .flat_map(members)
+            .map(|(device, _)| device)
+    };
+    let route = PimRoute {
+        ingress: interface(entry.get("iif")?.as_str()?)?,
+        egress: devices().filter_map(interface).collect(),
+        // A (*,G) route lists the device only to discover sources.
+        is_registering: source.is_some() && devices().any(|it| it == REGISTER_DEVICE),
+    };
+    Some((
+        Channel {
+            group: group.parse().ok()?,
+            source,
+        },
+        route,
+    ))
+}
+
+fn interface(device: &str) -> Option<Giid> {
+    device.strip_prefix('g')?.parse().ok().map(Giid)
+}
+
+fn members(object: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    object
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key.as_str(), value))
+}
+
+fn nested(object: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
+    members(object)
+        .flat_map(|(outer, it)| members(it).map(move |(inner, value)| (outer, inner, value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn unresolved_routes_and_the_register_device_are_left_out() {
+        let routes = json!({"233.252.0.1": {
+            "*": {"iif": "g2", "oil": {"g1": {}, "pimreg": {}}},
+            "192.0.2.10": {"iif": "g1", "oil": {"pimreg": {}}},
+            "198.51.100.10": {"iif": "<iif?>"},
+        }});
+        let state = parse(&routes, &json!({"g1": {}, "g2": {"203.0.113.10": {}}}));
+        let found: Vec<_> = state
+            .routes
+            .values()
+            .map(|it| (it.ingress.0, it.egress.len(), it.is_registering))
+            .collect();
+        assert_eq!(found, [(2, 1, false), (1, 0, true)]);
+        assert_eq!(
+            Vec::from_iter(state.neighbors),
+            [(Giid(2), "203.0.113.10".parse().unwrap())]
+        );
+    }
+}

@@ -1,0 +1,48 @@
+//! The key of memberships and routes.
+
+use core::ops::RangeInclusive;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+/// (S,G), or (*,G) without a source.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
+pub struct Channel {
+    /// The group.
+    pub group: IpAddr,
+    /// The source.
+    pub source: Option<IpAddr>,
+}
+
+impl Channel {
+    /// (*,G).
+    pub const fn any(group: IpAddr) -> Self {
+        Self {
+            group,
+            source: None,
+        }
+    }
+
+    /// (S,G).
+    pub const fn of(source: IpAddr, group: IpAddr) -> Self {
+        Self {
+            group,
+            source: Some(source),
+        }
+    }
+
+    /// All keys of `group`.
+    pub(crate) fn all(group: IpAddr) -> RangeInclusive<Self> {
+        Self::any(group)..=Self::of([u8::MAX; 16].into(), group)
+    }
+}
+
+/// Whether `address` is a group whose scope is wider than one link.
+pub const fn is_routable(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(ip) => ip.is_multicast() && !matches!(ip.octets(), [224, 0, 0, _]),
+        IpAddr::V6(ip) => {
+            matches!(ip.octets(), [0xff, flags_and_scope, ..] if flags_and_scope & 0xf > 2)
+        }
+    }
+}

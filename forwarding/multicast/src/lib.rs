@@ -1,0 +1,25 @@
+//! Multicast routing state, without sockets or a clock.
+//!
+//! ```text
+//!  reports ─► policy ─► memberships ─┬─► reports to the upstream interface, or to pimd
+//!                                    ├─► Table, for the session processors
+//!  pimd ───────────────► PIM routes ─┴─► Snapshot, for the other node
+//! ```
+
+mod channel;
+mod pim;
+mod plan;
+mod querier;
+mod reporter;
+mod router;
+mod table;
+
+pub use channel::{Channel, is_routable};
+pub use pim::{PimRoute, PimState};
+pub use plan::{Family, Link, LinkPlan, PimPlan, Plan, Service};
+pub use querier::{Member, Querier};
+pub use router::{Output, Router, Snapshot};
+pub use table::{Route, Table};
+
+#[cfg(test)]
+mod tests;

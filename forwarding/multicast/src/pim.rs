@@ -1,0 +1,88 @@
+//! The routes that pimd has computed, and their hold while it restarts.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use types::{Giid, Instant};
+
+use crate::channel::Channel;
+
+/// A route of pimd.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct PimRoute {
+    /// The interface towards the source or the rendezvous point.
+    pub ingress: Giid,
+    /// The outgoing interfaces.
+    pub egress: BTreeSet<Giid>,
+    /// pimd sends the packets to the rendezvous point in Register messages.
+    pub is_registering: bool,
+}
+
+/// The routes and neighbours of pimd.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
+pub struct PimState {
+    /// The routes.
+    pub routes: BTreeMap<Channel, PimRoute>,
+    /// The neighbours.
+    pub neighbors: BTreeSet<(Giid, IpAddr)>,
+}
+
+/// The state of the running pimd, and what it has not yet confirmed of its predecessor's.
+#[derive(Debug, Default)]
+pub(crate) struct HeldState {
+    pub(crate) fresh: PimState,
+    pub(crate) stale: PimState,
+    pub(crate) deadline: Option<Instant>,
+}
+
+impl HeldState {
+    /// Marks everything as stale.
+    pub(crate) fn hold(&mut self, limit: Duration, now: Instant) {
+        *self = Self {
+            stale: self.merged(),
+            fresh: PimState::default(),
+            deadline: Some(now + limit),
+        };
+    }
+
+    pub(crate) fn update(&mut self, fresh: PimState) {
+        self.stale.routes.retain(|channel, old| {
+            !fresh
+                .routes
+                .get(channel)
+                .is_some_and(|new| new.egress.is_superset(&old.egress))
+        });
+        self.stale
+            .neighbors
+            .retain(|it| !fresh.neighbors.contains(it));
+        self.fresh = fresh;
+    }
+
+    /// Returns whether the hold has ended now.
+    pub(crate) fn sweep(&mut self, now: Instant) -> bool {
+        let is_converged = self.stale == PimState::default();
+        let has_ended = self
+            .deadline
+            .take_if(|at| is_converged || now >= *at)
+            .is_some();
+        if has_ended {
+            self.stale = PimState::default();
+        }
+        has_ended
+    }
+
+    pub(crate) fn merged(&self) -> PimState {
+        let mut all = self.fresh.clone();
+        all.neighbors.extend(&self.stale.neighbors);
+        for (channel, old) in &self.stale.routes {
+            all.routes
+                .entry(*channel)
+                .or_insert_with(|| old.clone())
+                .egress
+                .extend(&old.egress);
+        }
+        all
+    }
+}

@@ -1,0 +1,181 @@
+//! The multicast configuration of one node, and its sender and receiver policy.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ipnet::IpNet;
+use prefix_trie::joint::JointPrefixMap;
+use serde::{Deserialize, Serialize};
+use session::policy::{Access, Ingress, Transport};
+use types::{DropReason, Giid, Name};
+use wire::IpPacket;
+use wire::membership::Sender;
+
+/// An address family.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
+pub enum Family {
+    /// IPv4, with IGMP.
+    V4,
+    /// IPv6, with MLD.
+    V6,
+}
+
+impl Family {
+    /// The family of `address`.
+    pub const fn of(address: IpAddr) -> Self {
+        if address.is_ipv4() {
+            Self::V4
+        } else {
+            Self::V6
+        }
+    }
+}
+
+/// One address family of an interface.
+pub type Link = (Giid, Family);
+
+/// The IGMP or MLD settings of an interface.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct LinkPlan {
+    /// The router reports here, instead of querying.
+    pub is_upstream: bool,
+    /// It sends IGMP version 2 or MLD version 1.
+    pub is_legacy: bool,
+    /// The time between general queries.
+    pub query_interval: Duration,
+    /// The source of the active node's messages.
+    pub active: Sender,
+    /// The source of the standby's reports.
+    pub standby: Sender,
+    /// The router's addresses with their subnets, which reports and competing queries may come from.
+    pub subnets: Vec<IpNet>,
+}
+
+/// The PIM settings. They apply to IPv4.
+#[derive(Clone, Debug, Default)]
+pub struct PimPlan {
+    /// The interfaces that pimd routes between.
+    pub interfaces: BTreeSet<Giid>,
+    /// Source-specific groups besides 232.0.0.0/8.
+    pub ssm_ranges: Vec<IpNet>,
+    /// How long unconfirmed routes are held.
+    pub restart_time: Duration,
+}
+
+/// The policy of a range of groups.
+#[derive(Clone, Debug)]
+pub struct Service {
+    /// The service's name.
+    pub name: Name,
+    /// Its protocols and ports; empty for all.
+    pub transports: Vec<Transport>,
+    /// Who may send.
+    pub senders: Access,
+    /// Who may join.
+    pub receivers: Access,
+}
+
+/// Everything that a commit determines.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// The IGMP and MLD interfaces.
+    pub links: BTreeMap<Link, LinkPlan>,
+    /// `None` without PIM.
+    pub pim: Option<PimPlan>,
+    /// The services, by group prefix.
+    pub services: JointPrefixMap<IpNet, Service>,
+    /// The tenants that interfaces name.
+    pub tenants: BTreeMap<Giid, Name>,
+    /// Finds the tenant on other interfaces.
+    pub policy: Arc<session::Policy>,
+}
+
+impl Plan {
+    /// Whether multicast is not configured.
+    pub fn is_empty(&self) -> bool {
+        self.links.is_empty() && self.pim.is_none()
+    }
+
+    /// Whether PIM provides the routes of `family`.
+    pub fn uses_pim(&self, family: Family) -> bool {
+        family == Family::V4 && self.pim.is_some()
+    }
+
+    /// Whether multicast is routed on `link`.
+    pub fn is_enabled(&self, link: Link) -> bool {
+        self.links.contains_key(&link)
+            || link.1 == Family::V4
+                && self
+                    .pim
+                    .as_ref()
+                    .is_some_and(|it| it.interfaces.contains(&link.0))
+    }
+
+    /// The proxy's upstream interface.
+    pub fn upstream(&self, family: Family) -> Option<Giid> {
+        self.links
+            .iter()
+            .find_map(|(link, it)| (it.is_upstream && link.1 == family).then_some(link.0))
+    }
+
+    /// The service with the longest prefix that contains `group`.
+    pub fn service(&self, group: IpAddr) -> Option<&Service> {
+        self.services
+            .cover(&IpNet::from(group))
+            .map(|(_, service)| service)
+            .last()
+    }
+
+    /// Checks a data packet against its service's transports and sender policy.
+    pub fn check_sender(&self, interface: Giid, packet: &IpPacket) -> Result<(), DropReason> {
+        let service = self.service(packet.dst).ok_or(DropReason::NoService)?;
+        // A later fragment has no port, and is useless without the first.
+        let port = packet.flow_key().map(|it| it.dst.port);
+        let covers = |it: &Transport| it.covers(packet.protocol, port.unwrap_or(*it.ports.start()));
+        if !service.transports.is_empty() && !service.transports.iter().any(covers) {
+            return Err(DropReason::NoService);
+        }
+        self.check(&service.senders, interface, packet.src)
+    }
+
+    pub(crate) fn check_receiver(
+        &self,
+        interface: Giid,
+        host: IpAddr,
+        group: IpAddr,
+    ) -> Result<(), DropReason> {
+        self.check(
+            &self.service(group).ok_or(DropReason::NoService)?.receivers,
+            interface,
+            host,
+        )
+    }
+
+    /// Whether a join of `group` must name a source (RFC 4607).
+    pub(crate) fn is_source_specific(&self, group: IpAddr) -> bool {
+        match group {
+            IpAddr::V4(ip) => {
+                matches!(ip.octets(), [232, ..])
+                    || self
+                        .pim
+                        .iter()
+                        .flat_map(|it| &it.ssm_ranges)
+                        .any(|it| it.contains(&group))
+            }
+            IpAddr::V6(ip) => matches!(ip.segments(), [0xff30..=0xff3f, 0, 0, 0, 0, 0, ..]),
+        }
+    }
+
+    fn check(&self, access: &Access, interface: Giid, host: IpAddr) -> Result<(), DropReason> {
+        let ingress = Ingress {
+            interface,
+            tenant: self.tenants.get(&interface),
+        };
+        access
+            .admits(self.policy.tenant(&ingress, host), host)
+            .then_some(())
+            .ok_or(DropReason::AccessDenied)
+    }
+}

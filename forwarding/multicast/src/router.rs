@@ -1,0 +1,403 @@
+//! Combines the queriers, the proxy and the PIM routes of one node.
+//!
+//! Both nodes process the reports that they receive. The active node of an interface also queries, and its snapshots replace
+//! the standby's memberships.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use types::{DropReason, Giid, Instant};
+use wire::membership::{Message, Record, RecordKind, Sender};
+
+use crate::channel::{Channel, is_routable};
+use crate::pim::{HeldState, PimState};
+use crate::plan::{Family, Link, LinkPlan, Plan};
+use crate::querier::{Member, Querier};
+use crate::reporter::Reporter;
+use crate::table::Table;
+
+const MAX_MEMBERS_PER_LINK: usize = 1024;
+const MAX_MEMBERS: usize = 4096;
+
+/// An effect of [`Router::poll`].
+#[derive(Debug)]
+pub enum Output {
+    /// Send a frame on an interface.
+    Send(Giid, Vec<u8>),
+    /// Pass a frame to pimd, as if it had arrived on an interface.
+    ToPimd(Giid, Vec<u8>),
+    /// Forward by this table, and send the other node a snapshot.
+    Install(Arc<Table>),
+}
+
+/// The state that a node is active for. This is a wire format of cluster version 16.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
+pub struct Snapshot {
+    /// Each membership with its last reporter and remaining time.
+    members: BTreeMap<Link, Vec<(Channel, IpAddr, Duration)>>,
+    pim: Option<PimState>,
+}
+
+/// The multicast state of a node.
+#[derive(Debug, Default)]
+pub struct Router {
+    plan: Arc<Plan>,
+    queriers: BTreeMap<Link, Querier>,
+    /// A former upstream interface stays here, with its last settings, until it has left its groups.
+    upstreams: BTreeMap<Link, (LinkPlan, Reporter)>,
+    /// pimd learns memberships only from these, so it sees no denied join and needs no host after a restart.
+    pimd_reporters: BTreeMap<Link, Reporter>,
+    active: BTreeSet<Link>,
+    runs_pim: bool,
+    pimd_process: Option<u32>,
+    pim: HeldState,
+    table: Arc<Table>,
+    is_changed: bool,
+}
+
+impl Router {
+    /// Applies a plan. A membership whose last reporter is now denied ends, unless a permitted host answers.
+    pub fn configure(&mut self, plan: Arc<Plan>, now: Instant) {
+        self.active
+            .retain(|link| plan.links.get(link) == self.plan.links.get(link));
+        self.queriers
+            .retain(|link, _| plan.links.get(link).is_some_and(|it| !it.is_upstream));
+        for (link, settings) in &plan.links {
+            if settings.is_upstream {
+                let reporter = self
+                    .upstreams
+                    .remove(link)
+                    .map(|(_, it)| it)
+                    .unwrap_or_default();
+                self.upstreams.insert(*link, (settings.clone(), reporter));
+                continue;
+            }
+            for (channel, member) in &mut self.queriers.entry(*link).or_default().members {
+                if plan
+                    .check_receiver(link.0, member.reporter, channel.group)
+                    .is_err()
+                {
+                    member.verify(now);
+                }
+            }
+        }
+        if plan.pim.is_none() {
+            self.pim = HeldState::default();
+        }
+        (self.plan, self.is_changed) = (plan, true);
+    }
+
+    /// Sets the interfaces that this node is active on, and whether it is the one to run pimd.
+    pub fn set_roles(&mut self, is_active: impl Fn(Giid) -> bool, runs_pim: bool, now: Instant) {
+        for (link, settings) in &self.plan.links {
+            if !is_active(link.0) {
+                self.active.remove(link);
+            } else if self.active.insert(*link) {
+                self.queriers
+                    .entry(*link)
+                    .and_modify(|it| it.start(settings, now));
+                self.upstreams
+                    .entry(*link)
+                    .and_modify(|(_, it)| it.refresh(now));
+            }
+        }
+        if runs_pim && !self.runs_pim {
+            self.hold(now);
+        }
+        self.runs_pim = runs_pim;
+    }
+
+    /// Handles a message from `host`. An error refers to one record; the others still apply.
+    pub fn receive(
+        &mut self,
+        interface: Giid,
+        host: IpAddr,
+        message: &Message,
+        now: Instant,
+    ) -> Result<(), DropReason> {
+        let (plan, link) = (Arc::clone(&self.plan), (interface, Family::of(host)));
+        let settings = plan.links.get(&link).ok_or(DropReason::Multicast)?;
+        if !(settings.is_upstream
+            || host.is_unspecified()
+            || settings.subnets.iter().any(|it| it.contains(&host)))
+        {
+            return Err(DropReason::MartianSource);
+        }
+        let mut result = Ok(());
+        match message {
+            Message::Query { group, interval } => {
+                self.queriers
+                    .entry(link)
+                    .and_modify(|it| it.queried(settings, host, *interval, now));
+                self.upstreams
+                    .entry(link)
+                    .and_modify(|(_, it)| it.queried(*group, interval.is_none(), now));
+            }
+            Message::Report(records) => {
+                for record in records.iter().filter(|it| is_routable(it.group)) {
+                    result = result.and(self.apply_record(link, host, record, now));
+                }
+            }
+        }
+        result
+    }
+
+    fn apply_record(
+        &mut self,
+        link: Link,
+        host: IpAddr,
+        record: &Record,
+        now: Instant,
+    ) -> Result<(), DropReason> {
+        let room =
+            MAX_MEMBERS.saturating_sub(self.queriers.values().map(|it| it.members.len()).sum());
+        let Some((querier, settings)) =
+            self.queriers.get_mut(&link).zip(self.plan.links.get(&link))
+        else {
+            return Ok(());
+        };
+        self.plan.check_receiver(link.0, host, record.group)?;
+        let is_any_source = matches!(record.kind, RecordKind::IsExclude | RecordKind::ToExclude);
+        if is_any_source && self.plan.is_source_specific(record.group) {
+            return Err(DropReason::Multicast);
+        }
+        if record
+            .sources
+            .iter()
+            .any(|it| it.is_unspecified() || it.is_multicast())
+        {
+            return Err(DropReason::Malformed);
+        }
+        let before = querier.members.len();
+        let result = querier.reported(
+            settings,
+            host,
+            record,
+            MAX_MEMBERS_PER_LINK.min(before + room),
+            now,
+        );
+        self.is_changed |= querier.members.len() != before;
+        result
+    }
+
+    /// Takes the process ID and the state of pimd, or `None` if it does not answer.
+    pub fn observe_pimd(&mut self, observed: Option<(u32, PimState)>, now: Instant) {
+        if !self.runs_pim || self.plan.pim.is_none() {
+            return;
+        }
+        let (process, state) = observed.unzip();
+        if self.pimd_process.is_some() && self.pimd_process != process {
+            self.hold(now);
+        }
+        let Some(state) = state else { return };
+        if self.pimd_process != process || state.neighbors != self.pim.fresh.neighbors {
+            // New reporters repeat every join.
+            self.pimd_reporters.clear();
+            self.is_changed = true;
+        }
+        self.is_changed |= state != self.pim.fresh;
+        self.pimd_process = process;
+        self.pim.update(state);
+    }
+
+    fn hold(&mut self, now: Instant) {
+        self.pimd_process = None;
+        if let Some(plan) = &self.plan.pim {
+            self.pim.hold(plan.restart_time, now);
+        }
+    }
+
+    /// The state for the other node.
+    pub fn snapshot(&self, now: Instant) -> Snapshot {
+        let members = |querier: &Querier| {
+            querier
+                .members
+                .iter()
+                .map(|(channel, it)| (*channel, it.reporter, it.expires.saturating_since(now)))
+                .collect()
+        };
+        let owned = self
+            .queriers
+            .iter()
+            .filter(|(link, _)| self.active.contains(*link));
+        Snapshot {
+            members: owned
+                .map(|(link, querier)| (*link, members(querier)))
+                .collect(),
+            pim: (self.runs_pim && self.plan.pim.is_some()).then(|| self.pim.merged()),
+        }
+    }
+
+    /// Takes the other node's state, except where this node is active.
+    pub fn install(&mut self, snapshot: Snapshot, now: Instant) {
+        for (link, members) in snapshot.members {
+            if let Some(querier) = self.queriers.get_mut(&link)
+                && !self.active.contains(&link)
+            {
+                self.is_changed |= !querier
+                    .members
+                    .keys()
+                    .eq(members.iter().map(|(channel, ..)| channel));
+                querier.members = members
+                    .into_iter()
+                    .map(|(channel, reporter, left)| (channel, Member::new(reporter, now + left)))
+                    .collect();
+            }
+        }
+        if let Some(fresh) = snapshot.pim
+            && !self.runs_pim
+            && self.plan.pim.is_some()
+        {
+            self.is_changed |= fresh != self.pim.merged();
+            self.pim = HeldState {
+                fresh,
+                ..HeldState::default()
+            };
+        }
+    }
+
+    /// Runs the timers. Each call sends a bounded number of frames, so call it every few tens of milliseconds.
+    pub fn poll(&mut self, now: Instant) -> Vec<Output> {
+        let mut outputs = Vec::new();
+        self.is_changed |= self.pim.sweep(now);
+        for querier in self.queriers.values_mut() {
+            self.is_changed |= querier.expire(now);
+        }
+        if core::mem::take(&mut self.is_changed) {
+            self.update_reporters(now);
+            self.table = Arc::new(self.table.rebuilt(
+                &self.plan,
+                &self.queriers,
+                &self.pim.merged(),
+            ));
+            outputs.push(Output::Install(Arc::clone(&self.table)));
+        }
+        for (link, settings) in self
+            .plan
+            .links
+            .iter()
+            .filter(|(link, _)| self.active.contains(*link))
+        {
+            if let Some(querier) = self.queriers.get_mut(link) {
+                outputs.extend(
+                    querier
+                        .poll(settings, now)
+                        .into_iter()
+                        .map(|it| Output::Send(link.0, it)),
+                );
+            }
+            if let Some((reporter, sender)) = self
+                .pimd_reporters
+                .get_mut(link)
+                .zip(on_link_sender(settings))
+            {
+                outputs.extend(
+                    reporter
+                        .poll(sender, false, now)
+                        .into_iter()
+                        .map(|it| Output::ToPimd(link.0, it)),
+                );
+            }
+        }
+        // The standby reports too, so that a snooping switch already delivers the streams to it at a takeover.
+        self.upstreams.retain(|link, (settings, reporter)| {
+            let sender = if self.active.contains(link) {
+                settings.active
+            } else {
+                settings.standby
+            };
+            outputs.extend(
+                reporter
+                    .poll(sender, settings.is_legacy, now)
+                    .into_iter()
+                    .map(|it| Output::Send(link.0, it)),
+            );
+            !reporter.is_idle() || self.plan.upstream(link.1) == Some(link.0)
+        });
+        outputs
+    }
+
+    fn update_reporters(&mut self, now: Instant) {
+        let plan = &self.plan;
+        for (&(interface, family), (_, reporter)) in &mut self.upstreams {
+            let is_current = plan.upstream(family) == Some(interface);
+            let queriers = self
+                .queriers
+                .iter()
+                .filter(|(link, _)| is_current && link.1 == family);
+            reporter.update(
+                &queriers
+                    .flat_map(|(_, it)| it.members.keys().copied())
+                    .collect(),
+                now,
+            );
+        }
+        let mut before = core::mem::take(&mut self.pimd_reporters);
+        for (link, querier) in self
+            .queriers
+            .iter()
+            .filter(|(link, _)| self.runs_pim && plan.uses_pim(link.1))
+        {
+            // pimd accepts sources only in SSM ranges. The table filters by source in the others.
+            let widened = |it: &Channel| {
+                if plan.is_source_specific(it.group) {
+                    *it
+                } else {
+                    Channel::any(it.group)
+                }
+            };
+            let mut reporter = before.remove(link).unwrap_or_default();
+            reporter.update(&querier.members.keys().map(widened).collect(), now);
+            self.pimd_reporters.insert(*link, reporter);
+        }
+    }
+
+    /// The current table.
+    pub fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// The downstream interfaces.
+    pub const fn queriers(&self) -> &BTreeMap<Link, Querier> {
+        &self.queriers
+    }
+
+    /// Whether this node is active on `link`.
+    pub fn is_active(&self, link: Link) -> bool {
+        self.active.contains(&link)
+    }
+
+    /// The state of PIM, as `show pim` prints it.
+    pub fn pim_status(&self) -> &'static str {
+        match (
+            self.plan.pim.is_some(),
+            self.runs_pim,
+            self.pimd_process,
+            self.pim.deadline,
+        ) {
+            (false, ..) => "disabled",
+            (true, false, ..) => "standby",
+            (true, true, None, _) => "down",
+            (true, true, Some(_), Some(_)) => "converging",
+            (true, true, Some(_), None) => "converged",
+        }
+    }
+
+    /// The current PIM state, and the stale state that is held beside it.
+    pub const fn pim_states(&self) -> (&PimState, &PimState) {
+        (&self.pim.fresh, &self.pim.stale)
+    }
+}
+
+/// A source for reports to pimd, which accepts only other hosts of a connected subnet.
+fn on_link_sender(settings: &LinkPlan) -> Option<Sender> {
+    let is_own = |ip: &IpAddr| settings.subnets.iter().any(|it| it.addr() == *ip);
+    let ip = settings.subnets.first()?.hosts().find(|it| !is_own(it))?;
+    Some(Sender {
+        ip,
+        ..settings.active
+    })
+}

@@ -1,0 +1,101 @@
+//! The multicast FIB.
+
+use core::sync::atomic::AtomicU64;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use types::Giid;
+
+use crate::channel::Channel;
+use crate::pim::PimState;
+use crate::plan::{Family, Link, Plan};
+use crate::querier::Querier;
+
+/// A forwarding entry.
+#[derive(Debug, Default)]
+pub struct Route {
+    /// The incoming interface of a PIM route. Other routes check the source against the unicast FIB.
+    pub ingress: Option<Giid>,
+    /// The interfaces with permitted receivers.
+    pub egress: BTreeSet<Giid>,
+    /// pimd needs every packet, for Register messages.
+    pub is_registering: bool,
+    /// The packets that this node has forwarded. All versions of the table share the counter.
+    pub packets: Arc<AtomicU64>,
+}
+
+/// One immutable version of the multicast FIB.
+#[derive(Debug, Default)]
+pub struct Table {
+    /// The plan that it was built for.
+    pub plan: Arc<Plan>,
+    /// The routes.
+    pub routes: BTreeMap<Channel, Route>,
+}
+
+impl Table {
+    /// The (S,G) route, or else the (*,G) route.
+    pub fn lookup(&self, source: IpAddr, group: IpAddr) -> Option<&Route> {
+        self.routes
+            .get(&Channel::of(source, group))
+            .or_else(|| self.routes.get(&Channel::any(group)))
+    }
+
+    /// Builds the next version.
+    pub(crate) fn rebuilt(
+        &self,
+        plan: &Arc<Plan>,
+        queriers: &BTreeMap<Link, Querier>,
+        pim: &PimState,
+    ) -> Self {
+        let mut members = BTreeMap::<Channel, Vec<Giid>>::new();
+        for ((interface, _), querier) in queriers {
+            for channel in querier.members.keys() {
+                members.entry(*channel).or_default().push(*interface);
+            }
+        }
+        let route = |channel: &Channel| {
+            let keys = [*channel, Channel::any(channel.group)];
+            let mut route = Route {
+                egress: keys
+                    .iter()
+                    .filter_map(|it| members.get(it))
+                    .flatten()
+                    .copied()
+                    .collect(),
+                packets: self
+                    .routes
+                    .get(channel)
+                    .map(|it| Arc::clone(&it.packets))
+                    .unwrap_or_default(),
+                ..Route::default()
+            };
+            let family = Family::of(channel.group);
+            if plan.uses_pim(family) {
+                let learned = keys.iter().find_map(|it| pim.routes.get(it))?;
+                let permitted = pim.neighbors.iter().filter(|(interface, address)| {
+                    plan.check_receiver(*interface, *address, channel.group)
+                        .is_ok()
+                });
+                route
+                    .egress
+                    .extend(permitted.map(|(interface, _)| *interface));
+                route
+                    .egress
+                    .retain(|it| learned.egress.contains(it) && plan.is_enabled((*it, family)));
+                (route.ingress, route.is_registering) =
+                    (Some(learned.ingress), learned.is_registering);
+            }
+            Some((*channel, route))
+        };
+        Self {
+            plan: Arc::clone(plan),
+            routes: members
+                .keys()
+                .chain(pim.routes.keys())
+                .filter_map(route)
+                .collect(),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Forwards multicast by the multicast FIB, without sessions.
+//!
+//! Both nodes receive a stream. Each copies it only to the interfaces that it is active on.
+
+use core::sync::atomic::Ordering;
+use std::net::IpAddr;
+
+use multicast::{Family, Route};
+use types::{DropReason, Giid, MacAddr};
+use wire::{IpPacket, rewrite};
+
+use super::egress::size;
+use super::ingress::check_source;
+use super::punt::{finished, flow_of};
+use super::{Outcome, Packet, Pipeline};
+use crate::io::gso::seed_checksum;
+use crate::io::port::Offload;
+use crate::model::plan::Interface;
+use crate::state::outbox::Outbox;
+use crate::state::punt::PuntService;
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Handles IGMP, MLD and packets to routable groups. Returns `None` for other group frames.
+    pub(super) fn multicast(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<Option<Outcome>, DropReason> {
+        if wire::membership::is_message(packet.frame, &packet.ip) {
+            let is_query = wire::membership::is_query(packet.frame, &packet.ip);
+            if is_query {
+                self.out.membership_queried(interface.plan.giid);
+            }
+            let is_taken = self.offer(PuntService::Membership, interface, packet)?;
+            return Ok((is_query || is_taken).then_some(Outcome::Consumed));
+        }
+        if !multicast::is_routable(packet.ip.dst) {
+            return Ok(None);
+        }
+        self.route_multicast(interface, packet)
+            .map(|()| Some(Outcome::Sent))
+    }
+
+    fn route_multicast(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<(), DropReason> {
+        let (env, ip) = (self.env, packet.ip);
+        let (ingress, family) = (interface.plan.giid, Family::of(ip.dst));
+        let table = env.shared.multicast.table.load();
+        if !table.plan.is_enabled((ingress, family)) {
+            return Err(DropReason::Multicast);
+        }
+        if !env.parts.forwards() {
+            return Err(DropReason::Standby);
+        }
+        table.plan.check_sender(ingress, &ip)?;
+        check_source(ip.src)?;
+        if env.topology.own(ip.src).is_some() || env.topology.is_broadcast(ip.src) {
+            return Err(DropReason::MartianSource);
+        }
+        if ip.ttl <= 1 {
+            return Err(DropReason::TtlExceeded);
+        }
+        finished(packet)?;
+        if let Offload::Segments(segments) = packet.offload {
+            seed_checksum(packet.frame, &ip, (ip.src, ip.dst), segments)?;
+        }
+        let (route, upstream) = (table.lookup(ip.src, ip.dst), table.plan.upstream(family));
+        if table.plan.uses_pim(family) {
+            self.copy_to_pimd(interface, packet, route);
+            if route.is_some_and(|it| it.ingress != Some(ingress)) {
+                return Err(DropReason::MartianSource);
+            }
+        } else if !(upstream == Some(ingress) && self.is_external_source(&ip)) {
+            env.reverse_hop(interface, &flow_of(&ip))?;
+        }
+        // Local streams also go upstream (RFC 4605 §4.2), unless that would bypass source NAT.
+        let upstream = upstream.filter(|it| {
+            env.topology
+                .by_giid(*it)
+                .is_some_and(|it| !env.topology.translates(it))
+        });
+        let egress = route
+            .into_iter()
+            .flat_map(|it| it.egress.iter().copied())
+            .chain(upstream);
+        self.send_copies(packet, egress.filter(|it| *it != ingress))?;
+        if let Some(route) = route {
+            route.packets.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Whether at most a default route leads to the source. A provider's multicast sources often have no unicast route.
+    fn is_external_source(&self, ip: &IpPacket) -> bool {
+        let route = self
+            .env
+            .topology
+            .plan
+            .fib
+            .lookup_with(&self.env.routing.fib, ip.src);
+        route.is_none_or(|it| it.prefix.prefix_len() == 0)
+    }
+
+    /// pimd needs data packets in its namespace to discover sources, keep routes alive and send Asserts and Registers.
+    fn copy_to_pimd(&mut self, interface: &Interface, packet: &Packet<'_>, route: Option<&Route>) {
+        let (env, giid) = (self.env, interface.plan.giid);
+        let is_sample = env.shared.multicast.is_sample(giid, &packet.ip, env.now);
+        // Separate limits keep Registers from displacing samples.
+        let class = (PuntService::PimData, is_sample.into());
+        if (is_sample || route.is_some_and(|it| it.is_registering))
+            && env
+                .shared
+                .punt
+                .charge(class, &interface.plan, env.now)
+                .is_ok()
+        {
+            let _forwarded_anyway = self.out.punt(giid, packet.frame, packet.offload);
+        }
+    }
+
+    /// Succeeds if at least one copy was sent.
+    fn send_copies(
+        &mut self,
+        packet: &mut Packet<'_>,
+        interfaces: impl Iterator<Item = Giid>,
+    ) -> Result<(), DropReason> {
+        let (env, group) = (self.env, packet.ip.dst);
+        let mac = match group {
+            IpAddr::V4(group) => MacAddr::multicast_v4(group),
+            IpAddr::V6(group) => MacAddr::multicast_v6(group),
+        };
+        rewrite::decrement_ttl(packet.frame, &packet.ip)?;
+        let (mut is_sent, mut failure, mut unsent) = (false, None, DropReason::MulticastNoReceiver);
+        for egress in interfaces.filter_map(|it| env.topology.by_giid(it)) {
+            // A draining node must not send, because its successor forwards the same packet.
+            if egress.plan.shared && !env.part(egress).has_role() {
+                unsent = DropReason::Standby;
+                continue;
+            }
+            rewrite::set_macs(packet.frame, mac, egress.forwarding_mac(group));
+            match self.transmit(packet, egress.port, size(packet, egress.plan.mtu)) {
+                Ok(()) => {
+                    is_sent = true;
+                    self.note_first(egress.port);
+                }
+                Err(reason) => failure = Some(reason),
+            }
+        }
+        if !is_sent {
+            return Err(failure.unwrap_or(unsent));
+        }
+        if let Some(reason) = failure {
+            env.counters.drops.count(reason);
+        }
+        env.counters.forwarded.add(1);
+        Ok(())
+    }
+}

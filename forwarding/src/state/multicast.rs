@@ -1,0 +1,45 @@
+//! The multicast state that all session processors share.
+
+use core::sync::atomic::{AtomicU64, Ordering};
+
+use ahash::RandomState;
+use arc_swap::ArcSwap;
+use types::{Giid, Instant};
+use wire::IpPacket;
+
+const SAMPLE_INTERVAL_NS: u64 = 500_000_000;
+const SAMPLE_SLOTS: u64 = 8192;
+
+/// The multicast FIB, and the sampling of streams for pimd.
+pub struct Multicast {
+    /// The table that the node last published.
+    pub table: ArcSwap<multicast::Table>,
+    sampled: Vec<AtomicU64>,
+    hasher: RandomState,
+}
+
+impl Default for Multicast {
+    fn default() -> Self {
+        Self {
+            table: ArcSwap::default(),
+            sampled: (0..SAMPLE_SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            hasher: RandomState::new(),
+        }
+    }
+}
+
+impl Multicast {
+    /// Whether this is the stream's first packet in the current interval. A hash collision only adds samples.
+    pub(crate) fn is_sample(&self, interface: Giid, packet: &IpPacket, now: Instant) -> bool {
+        let tag = self.hasher.hash_one((
+            interface,
+            packet.src,
+            packet.dst,
+            now.as_nanos() / SAMPLE_INTERVAL_NS,
+        ));
+        let slot = usize::try_from(tag % SAMPLE_SLOTS)
+            .ok()
+            .and_then(|it| self.sampled.get(it));
+        slot.is_some_and(|it| it.swap(tag, Ordering::Relaxed) != tag)
+    }
+}

@@ -1,0 +1,116 @@
+//! Compiles this node's multicast plan.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use config::valid::{self, AccessPolicy, Authority, MembershipInterface, Pim, Router};
+use forwarding::model::plan::{Interface, Topology};
+use ipnet::IpNet;
+use multicast::{Family, Link, LinkPlan, PimPlan, Plan, Service};
+use session::policy::{Access, Scope};
+use types::Giid;
+use wire::membership::Sender;
+
+use super::policy;
+
+pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topology) -> Plan {
+    let mut plan = Plan {
+        links: router
+            .membership_interfaces
+            .iter()
+            .filter_map(|it| Some(link(it, topology.by_giid(it.giid)?)))
+            .collect(),
+        pim: pim(router).map(|pim| PimPlan {
+            interfaces: pim.interfaces.iter().map(|it| it.giid).collect(),
+            ssm_ranges: pim.ssm_ranges.clone(),
+            restart_time: pim.restart_time,
+        }),
+        tenants: topology
+            .interfaces
+            .iter()
+            .filter_map(|it| Some((it.plan.giid, it.plan.tenant.clone()?)))
+            .collect(),
+        policy: Arc::clone(&topology.plan.policy),
+        ..Plan::default()
+    };
+    for from in &authority.services {
+        for prefix in from.addresses.iter().copied().filter(valid::is_group_range) {
+            plan.services.insert(prefix, service(from));
+        }
+    }
+    plan
+}
+
+/// Whether `interface` has IGMP, MLD or PIM.
+pub(super) fn is_enabled(router: &Router, interface: Giid) -> bool {
+    router
+        .membership_interfaces
+        .iter()
+        .any(|it| it.giid == interface)
+        || pim(router).is_some_and(|pim| pim.interfaces.iter().any(|it| it.giid == interface))
+}
+
+/// The router's PIM settings.
+pub(crate) fn pim(router: &Router) -> Option<&Pim> {
+    router.protocols.as_ref()?.pim.as_ref()
+}
+
+fn service(from: &valid::Service) -> Service {
+    let scope = match from.scope {
+        valid::Scope::Private => Scope::Private,
+        valid::Scope::Public => Scope::Public,
+    };
+    let access =
+        |rules: &[AccessPolicy]| Access::new(rules.iter().map(policy::access).collect(), scope);
+    Service {
+        name: from.name.clone(),
+        transports: from
+            .transports
+            .iter()
+            .flat_map(policy::transports)
+            .collect(),
+        senders: access(&from.multicast_senders),
+        receivers: access(&from.access),
+    }
+}
+
+fn link(from: &MembershipInterface, interface: &Interface) -> (Link, LinkPlan) {
+    let addresses = interface.plan.addresses.iter().filter(|it| match it.ip {
+        IpAddr::V4(_) => !from.is_ipv6,
+        IpAddr::V6(ip) => from.is_ipv6 && ip.is_unicast_link_local(),
+    });
+    let (fallback, subnets): (IpAddr, Vec<IpNet>) = if from.is_ipv6 {
+        let ip = interface.mac.link_local().into();
+        (ip, IpNet::new(ip, 10).into_iter().collect())
+    } else {
+        (
+            Ipv4Addr::UNSPECIFIED.into(),
+            addresses
+                .clone()
+                .flat_map(|it| IpNet::new(it.ip, it.prefix_len))
+                .collect(),
+        )
+    };
+    let first = addresses.copied().next();
+    let ip = first.map_or(fallback, |it| it.ip);
+    let own = if interface.plan.shared {
+        first.and_then(|it| it.utility).unwrap_or(fallback)
+    } else {
+        ip
+    };
+    let plan = LinkPlan {
+        is_upstream: from.is_upstream,
+        is_legacy: from.is_legacy,
+        query_interval: from.query_interval,
+        active: Sender {
+            mac: interface.forwarding_mac(ip),
+            ip,
+        },
+        standby: Sender {
+            mac: interface.mac,
+            ip: own,
+        },
+        subnets,
+    };
+    ((from.giid, Family::of(ip)), plan)
+}

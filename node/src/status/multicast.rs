@@ -1,0 +1,113 @@
+//! `show igmp`, `show pim` and `show mroute`.
+
+use std::sync::atomic::Ordering;
+
+use multicast::{Family, Querier, Router};
+use proto::ops::{
+    MulticastInterface, MulticastMembership, MulticastReply, MulticastRoute, PimNeighbor,
+    RendezvousPoint,
+};
+
+use super::NodeView;
+
+pub(crate) fn answer_multicast(ctx: &NodeView) -> MulticastReply {
+    let valid = ctx.valid();
+    let pim = valid
+        .router(&ctx.site.router)
+        .and_then(crate::plan::multicast::pim);
+    let router = ctx.multicast.lock();
+    let (fresh, stale) = router.pim_states();
+    let neighbors = fresh
+        .neighbors
+        .union(&stale.neighbors)
+        .map(|it| PimNeighbor {
+            interface: ctx.interface_name(it.0),
+            address: it.1.to_string(),
+            stale: stale.neighbors.contains(it),
+        });
+    let points = pim.into_iter().flat_map(|it| &it.rendezvous_points);
+    MulticastReply {
+        interfaces: interfaces(ctx, &router),
+        memberships: memberships(ctx, &router),
+        routes: routes(ctx, &router),
+        pim_state: router.pim_status().to_owned(),
+        pim_neighbors: neighbors.collect(),
+        rendezvous_points: points
+            .map(|(groups, address)| RendezvousPoint {
+                groups: groups.to_string(),
+                address: address.to_string(),
+            })
+            .collect(),
+        ..MulticastReply::default()
+    }
+}
+
+fn interfaces(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
+    let links = router.table().plan.links.iter();
+    links
+        .map(|(link, plan)| {
+            let other = router.queriers().get(link).and_then(Querier::other_querier);
+            let protocol = match (link.1, plan.is_legacy) {
+                (Family::V4, true) => "IGMPv2",
+                (Family::V4, false) => "IGMPv3",
+                (Family::V6, true) => "MLDv1",
+                (Family::V6, false) => "MLDv2",
+            };
+            let role = match (plan.is_upstream, router.is_active(*link), other) {
+                (true, ..) => "upstream",
+                (false, false, _) => "standby",
+                (false, true, Some(_)) => "non-querier",
+                (false, true, None) => "querier",
+            };
+            MulticastInterface {
+                interface: ctx.interface_name(link.0),
+                protocol: protocol.to_owned(),
+                role: role.to_owned(),
+                querier: (!plan.is_upstream).then(|| other.unwrap_or(plan.active.ip).to_string()),
+            }
+        })
+        .collect()
+}
+
+fn memberships(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> {
+    let (now, mut all) = (ctx.clock.now(), Vec::new());
+    for (link, querier) in router.queriers() {
+        all.extend(
+            querier
+                .members
+                .iter()
+                .map(|(channel, member)| MulticastMembership {
+                    interface: ctx.interface_name(link.0),
+                    group: channel.group.to_string(),
+                    source: channel.source.map(|it| it.to_string()),
+                    reporter: member.reporter.to_string(),
+                    expires_in_s: member.expires.saturating_since(now).as_secs(),
+                }),
+        );
+    }
+    all
+}
+
+fn routes(ctx: &NodeView, router: &Router) -> Vec<MulticastRoute> {
+    let (table, (_, stale)) = (router.table(), router.pim_states());
+    table
+        .routes
+        .iter()
+        .map(|(channel, route)| MulticastRoute {
+            group: channel.group.to_string(),
+            source: channel.source.map(|it| it.to_string()),
+            service: table
+                .plan
+                .service(channel.group)
+                .map(|it| it.name.to_string()),
+            incoming: route.ingress.map(|it| ctx.interface_name(it)),
+            outgoing: route
+                .egress
+                .iter()
+                .map(|it| ctx.interface_name(*it))
+                .collect(),
+            packets: route.packets.load(Ordering::Relaxed),
+            stale: stale.routes.contains_key(channel),
+        })
+        .collect()
+}

@@ -1,0 +1,193 @@
+//! Schema of multicast: the sender policy of a service, and `routing igmp`, `mld` and `pim`.
+
+use types::ClusterVersion;
+
+use super::authority::{PERMISSION, SOURCE};
+use super::router::HOP_INTERFACE;
+use super::routing::HOP_INTERFACE_NODE;
+use super::{Branch, Disturbs, Item, Kind, Leaf};
+
+const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+    Leaf::new(name, kind, help)
+        .disturbs(Disturbs::Flow)
+        .since(ClusterVersion::V16)
+}
+
+/// One line of a service's sender list.
+pub static SENDER_POLICY: Branch = Branch {
+    name: "multicast-sender-policy",
+    keys: &[&SOURCE],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&PERMISSION)],
+    since: ClusterVersion::V16,
+    help: "Who may send to the service's groups; the most specific source decides, and otherwise the scope.",
+};
+
+/// RFC 2236 or RFC 3376.
+pub static IGMP_VERSION: Leaf = leaf(
+    "version",
+    Kind::number(2, 3),
+    "The IGMP version to send. Source-specific joins need 3.",
+)
+.default("3");
+
+/// RFC 2710 or RFC 3810.
+pub static MLD_VERSION: Leaf = leaf(
+    "version",
+    Kind::number(1, 2),
+    "The MLD version to send. Source-specific joins need 2.",
+)
+.default("2");
+
+/// The proxy's host interface (RFC 4605).
+pub static UPSTREAM: Leaf = leaf(
+    "upstream",
+    Kind::Flag,
+    "Join the other interfaces' groups here as a proxy, instead of querying.",
+)
+.default("false");
+
+/// RFC 3376 §8.2.
+pub static QUERY_INTERVAL: Leaf = leaf(
+    "query-interval",
+    Kind::number(2, 3_600),
+    "Time between general queries.",
+)
+.default("125")
+.unit("s");
+
+/// An interface with IGMP.
+pub static IGMP_INTERFACE: Branch = Branch {
+    name: "interface",
+    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&IGMP_VERSION),
+        Item::Leaf(&UPSTREAM),
+        Item::Leaf(&QUERY_INTERVAL),
+    ],
+    since: ClusterVersion::V16,
+    help: "A network-interface with IPv4 senders or receivers; of a shared one, name either half.",
+};
+
+/// IGMP.
+pub static IGMP: Branch = Branch {
+    name: "igmp",
+    keys: &[],
+    items: &[Item::Branch(&IGMP_INTERFACE)],
+    since: ClusterVersion::V16,
+    help: "The querier and proxy for IPv4 multicast.",
+};
+
+/// An interface with MLD.
+pub static MLD_INTERFACE: Branch = Branch {
+    name: "interface",
+    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&MLD_VERSION),
+        Item::Leaf(&UPSTREAM),
+        Item::Leaf(&QUERY_INTERVAL),
+    ],
+    since: ClusterVersion::V16,
+    help: "A network-interface with IPv6 senders or receivers; of a shared one, name either half.",
+};
+
+/// MLD.
+pub static MLD: Branch = Branch {
+    name: "mld",
+    keys: &[],
+    items: &[Item::Branch(&MLD_INTERFACE)],
+    since: ClusterVersion::V16,
+    help: "The querier and proxy for IPv6 multicast.",
+};
+
+/// A link without other routers.
+pub static PASSIVE: Leaf = leaf(
+    "passive",
+    Kind::Flag,
+    "Route multicast here without sending or accepting PIM messages.",
+)
+.default("false");
+
+/// RFC 7761 §4.11.
+pub static HELLO_INTERVAL: Leaf = leaf(
+    "hello-interval",
+    Kind::number(1, 180),
+    "Time between hellos. Neighbors wait 3.5 times as long.",
+)
+.default("30")
+.unit("s");
+
+/// RFC 7761 §4.3.2.
+pub static DR_PRIORITY: Leaf = leaf(
+    "dr-priority",
+    Kind::number(1, 4_294_967_295),
+    "Priority in the designated router election; the highest wins.",
+)
+.default("1");
+
+/// An interface with PIM.
+pub static PIM_INTERFACE: Branch = Branch {
+    name: "interface",
+    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&PASSIVE),
+        Item::Leaf(&HELLO_INTERVAL),
+        Item::Leaf(&DR_PRIORITY),
+    ],
+    since: ClusterVersion::V16,
+    help: "A network-interface that PIM routes on; of a shared one, name either half.",
+};
+
+/// Key of an rp or an ssm-range.
+pub static GROUP_RANGE: Leaf = leaf("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
+
+/// The address of an rp.
+pub static RP_ADDRESS: Leaf = leaf(
+    "address",
+    Kind::Address,
+    "The IPv4 address of the rendezvous point.",
+)
+.required();
+
+/// A static rendezvous point.
+pub static RP: Branch = Branch {
+    name: "rp",
+    keys: &[&GROUP_RANGE],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&RP_ADDRESS)],
+    since: ClusterVersion::V16,
+    help: "The rendezvous point of a range of groups; the longest prefix decides.",
+};
+
+/// Source-specific groups.
+pub static SSM_RANGE: Branch = Branch {
+    name: "ssm-range",
+    keys: &[&GROUP_RANGE],
+    items: &[Item::Leaf(&super::DESCRIPTION)],
+    since: ClusterVersion::V16,
+    help: "Groups that are source-specific, besides 232.0.0.0/8.",
+};
+
+/// How long stale routes forward.
+pub static RESTART_TIME: Leaf = leaf(
+    "restart-time",
+    Kind::number(0, 1_800),
+    "Maximum time that multicast routes are held after a takeover or a restart of pimd.",
+)
+.default("120")
+.unit("s");
+
+/// PIM.
+pub static PIM: Branch = Branch {
+    name: "pim",
+    keys: &[],
+    items: &[
+        Item::Leaf(&RESTART_TIME),
+        Item::Branch(&PIM_INTERFACE),
+        Item::Branch(&RP),
+        Item::Branch(&SSM_RANGE),
+    ],
+    since: ClusterVersion::V16,
+    help: "Sparse-mode and source-specific PIM for IPv4 (RFC 7761). Needs FRR.",
+};

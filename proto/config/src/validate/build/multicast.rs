@@ -1,0 +1,73 @@
+//! IGMP, MLD and PIM.
+
+use core::time::Duration;
+
+use types::Giid;
+
+use super::authority::each;
+use super::router::reference;
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::schema::multicast as schema;
+use crate::schema::router::HOP_INTERFACE;
+use crate::schema::routing::{HOP_INTERFACE_NODE, ROUTING};
+use crate::valid::{MembershipInterface, Pim, PimInterface};
+use crate::validate::view::Router;
+
+pub(super) fn membership_interfaces(
+    router: &Router<'_>,
+) -> Result<Vec<MembershipInterface>, Problem> {
+    let mut all = Vec::new();
+    for (protocol, list, version, is_ipv6) in [
+        (
+            &schema::IGMP,
+            &schema::IGMP_INTERFACE,
+            &schema::IGMP_VERSION,
+            false,
+        ),
+        (
+            &schema::MLD,
+            &schema::MLD_INTERFACE,
+            &schema::MLD_VERSION,
+            true,
+        ),
+    ] {
+        for entry in router.block.within(&ROUTING).within(protocol).blocks(list) {
+            all.push(MembershipInterface {
+                giid: giid(router, entry)?,
+                is_ipv6,
+                is_legacy: entry.get::<u8>(version)? == if is_ipv6 { 1 } else { 2 },
+                is_upstream: entry.get(&schema::UPSTREAM)?,
+                query_interval: Duration::from_secs(entry.get(&schema::QUERY_INTERVAL)?),
+            });
+        }
+    }
+    Ok(all)
+}
+
+pub(super) fn pim(router: &Router<'_>, routing: &Block) -> Result<Option<Pim>, Problem> {
+    let Some(block) = routing.block(&schema::PIM) else {
+        return Ok(None);
+    };
+    Ok(Some(Pim {
+        interfaces: each(block.blocks(&schema::PIM_INTERFACE), |entry| {
+            Ok(PimInterface {
+                giid: giid(router, entry)?,
+                is_passive: entry.get(&schema::PASSIVE)?,
+                hello_interval_s: entry.get(&schema::HELLO_INTERVAL)?,
+                dr_priority: entry.get(&schema::DR_PRIORITY)?,
+            })
+        })?,
+        rendezvous_points: each(block.blocks(&schema::RP), |it| {
+            Ok((it.get(&schema::GROUP_RANGE)?, it.get(&schema::RP_ADDRESS)?))
+        })?,
+        ssm_ranges: each(block.blocks(&schema::SSM_RANGE), |it| {
+            it.get(&schema::GROUP_RANGE)
+        })?,
+        restart_time: Duration::from_secs(block.get(&schema::RESTART_TIME)?),
+    }))
+}
+
+fn giid(router: &Router<'_>, entry: &Block) -> Result<Giid, Problem> {
+    Ok(reference(router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?)?.giid)
+}

@@ -1,0 +1,275 @@
+//! Validates multicast services, IGMP, MLD and PIM.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::view::{Interface, Router};
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::authority::{
+    ACCESS_POLICY, PERMISSION, SCOPE, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED, SOURCE, TENANT,
+};
+use crate::schema::multicast::{
+    GROUP_RANGE, IGMP, IGMP_INTERFACE, MLD, MLD_INTERFACE, PIM, PIM_INTERFACE, RP, RP_ADDRESS,
+    SENDER_POLICY, SSM_RANGE, UPSTREAM,
+};
+use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
+use crate::schema::routing::{HA, HA_ROUTING, HOP_INTERFACE_NODE, PREFER, ROUTER_ID, ROUTING};
+use crate::valid::{Permission, Placement, Scope, Source, is_group_range};
+
+/// Linux has 32 multicast interfaces, and pimd uses one for Register messages.
+const MAX_PIM_INTERFACES: usize = 31;
+
+/// An entry with the network-interface that it names.
+type Entry<'a> = (&'a Block, &'a Interface<'a>);
+
+/// Whether `service` has only group addresses and `router` routes multicast, so that it needs no service-route.
+pub(super) fn delivers(router: &Router<'_>, service: &Block) -> bool {
+    is_enabled(router)
+        && service.has(&SERVICE_ADDRESS)
+        && group_ranges(service).count() == service.words(&SERVICE_ADDRESS).count()
+}
+
+fn is_enabled(router: &Router<'_>) -> bool {
+    [&IGMP, &MLD, &PIM]
+        .into_iter()
+        .any(|it| router.block.within(&ROUTING).block(it).is_some())
+}
+
+fn group_ranges(service: &Block) -> impl Iterator<Item = IpNet> {
+    service
+        .words(&SERVICE_ADDRESS)
+        .filter_map(|it| crate::text::prefix(&it.text))
+        .filter(is_group_range)
+}
+
+pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
+    let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
+    for service in authority.blocks(&SERVICE) {
+        for rule in service.blocks(&SENDER_POLICY) {
+            if rule
+                .peek::<Source>(&SOURCE)
+                .and_then(|it| it.tenant)
+                .is_some_and(|it| !tenants.contains(it.as_str()))
+            {
+                findings.error_with(|| rule.unknown(&SOURCE, "tenant", tenants.iter().copied()));
+            }
+            if group_ranges(service).next().is_none() {
+                findings.error(rule.complain(
+                    "the service has no multicast address",
+                    "add a prefix within 224.0.0.0/4 or ff00::/8, or use access-policy",
+                ));
+            }
+        }
+    }
+    if routers.iter().any(is_enabled) {
+        check_services(authority, findings);
+    }
+    for router in routers {
+        check_router(router, findings);
+    }
+}
+
+fn check_services(authority: &Block, findings: &mut Findings) {
+    let mut taken = BTreeMap::new();
+    for service in authority
+        .blocks(&SERVICE)
+        .filter(|it| it.peek(&SERVICE_ENABLED) == Some(true) && group_ranges(it).next().is_some())
+    {
+        for range in group_ranges(service) {
+            if let Some(other) = taken
+                .insert(range, service.key())
+                .filter(|it| *it != service.key())
+            {
+                findings.error(service.complain(
+                    format!(
+                        "service {other} also has the groups {range}, and a join names no port"
+                    ),
+                    "merge the two, or give one of them other groups",
+                ));
+            }
+        }
+        if service.peek(&SCOPE) == Some(Scope::Private)
+            && !service
+                .blocks(&SENDER_POLICY)
+                .any(|it| it.peek(&PERMISSION) == Some(Permission::Allow))
+        {
+            findings.warning(service.complain(
+                "it is private and allows no multicast sender",
+                "add a multicast-sender-policy",
+            ));
+        }
+        for rule in service.blocks(&ACCESS_POLICY) {
+            if let Some(IpNet::V6(prefix)) = rule.peek::<Source>(&SOURCE).and_then(|it| it.prefix)
+                && prefix.prefix_len() > 0
+                && !prefix.addr().is_unicast_link_local()
+            {
+                findings.warning(rule.complain(
+                    "it matches no receiver, because MLD reports come from link-local addresses",
+                    "name the tenant of the receivers' interface",
+                ));
+            }
+        }
+    }
+}
+
+fn check_router(router: &Router<'_>, findings: &mut Findings) {
+    let routing = router.block.within(&ROUTING);
+    let [igmp, mld, pim] = [
+        (&IGMP, &IGMP_INTERFACE),
+        (&MLD, &MLD_INTERFACE),
+        (&PIM, &PIM_INTERFACE),
+    ]
+    .map(|(protocol, list)| resolve(router, routing.within(protocol).blocks(list), findings));
+    check_upstreams(router, &igmp, findings);
+    check_upstreams(router, &mld, findings);
+    for (entry, interface) in igmp.iter().filter(|(it, _)| !is_upstream(it)).chain(&pim) {
+        if !interface
+            .addresses
+            .iter()
+            .any(|it| it.ip.is_some_and(|ip| ip.is_ipv4()))
+        {
+            findings.error(entry.complain(
+                "the interface has no static IPv4 address",
+                "add an address to the network-interface",
+            ));
+        }
+    }
+    let Some(block) = routing.block(&PIM) else {
+        return;
+    };
+    if !routing.has(&ROUTER_ID) {
+        findings.error(block.complain(
+            "FRR needs a router ID",
+            "set router-id in the routing instance",
+        ));
+    }
+    for (entry, interface) in &igmp {
+        if is_upstream(entry) {
+            findings.error(entry.blame(
+                &UPSTREAM,
+                "the IGMP proxy cannot be combined with PIM",
+                "remove this entry, or pim",
+            ));
+        } else if !pim.iter().any(|(_, it)| it.giid == interface.giid) {
+            findings.error(entry.complain(
+                "it is not a PIM interface, so it would get no routes",
+                "add it under pim, with passive true if it has no other router",
+            ));
+        }
+    }
+    check_pim_interfaces(router, block, &pim, findings);
+    check_ranges(block, findings);
+}
+
+fn resolve<'a>(
+    router: &'a Router<'a>,
+    blocks: impl Iterator<Item = &'a Block>,
+    findings: &mut Findings,
+) -> Vec<Entry<'a>> {
+    let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
+    for entry in blocks {
+        match router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE) {
+            Ok(interface) if seen.insert(interface.giid) => entries.push((entry, interface)),
+            Ok(_) => findings.error(entry.complain(
+                "the other node's half of this interface is listed already",
+                "keep one entry",
+            )),
+            Err(problem) => findings.error(problem),
+        }
+    }
+    entries
+}
+
+fn is_upstream(entry: &Block) -> bool {
+    entry.peek(&UPSTREAM) == Some(true)
+}
+
+fn check_upstreams(router: &Router<'_>, entries: &[Entry<'_>], findings: &mut Findings) {
+    let second = router.nodes.iter().find_map(|node| {
+        entries
+            .iter()
+            .filter(|(entry, interface)| {
+                is_upstream(entry) && node.interfaces().any(|it| it.giid == interface.giid)
+            })
+            .nth(1)
+    });
+    if let Some((entry, _)) = second {
+        findings.error(entry.blame(
+            &UPSTREAM,
+            "a node can have only one upstream interface",
+            "keep one, or use PIM",
+        ));
+    }
+}
+
+fn check_pim_interfaces(
+    router: &Router<'_>,
+    pim: &Block,
+    entries: &[Entry<'_>],
+    findings: &mut Findings,
+) {
+    if router.block.within(&HA).within(&HA_ROUTING).peek(&PREFER) == Some(Placement::Both) {
+        findings.error(pim.complain(
+            "PIM runs only on the active node",
+            "set ha routing prefer active",
+        ));
+    }
+    if entries.len() > MAX_PIM_INTERFACES {
+        findings.error(pim.complain(
+            format!("Linux supports at most {MAX_PIM_INTERFACES} PIM interfaces"),
+            "remove some, or use the IGMP proxy",
+        ));
+    }
+    let members = router
+        .block
+        .blocks(&REDUNDANCY_GROUP)
+        .skip(1)
+        .flat_map(|it| it.blocks(&MEMBER));
+    let devices = members.filter_map(|it| {
+        router
+            .node(&it.peek::<String>(&MEMBER_NODE)?)?
+            .device(&it.peek::<String>(&MEMBER_DEVICE)?)
+    });
+    let elsewhere: BTreeSet<_> = devices
+        .flat_map(|it| &it.interfaces)
+        .map(|it| it.giid)
+        .collect();
+    for (entry, _) in entries
+        .iter()
+        .filter(|(_, it)| elsewhere.contains(&it.giid))
+    {
+        findings.error(entry.complain(
+            "PIM moves with the first redundancy-group, and this interface with another",
+            "move its device to the first group",
+        ));
+    }
+}
+
+fn check_ranges(pim: &Block, findings: &mut Findings) {
+    for entry in pim.blocks(&RP).chain(pim.blocks(&SSM_RANGE)) {
+        if entry
+            .peek(&GROUP_RANGE)
+            .is_some_and(|it: IpNet| it.addr().is_ipv6() || !is_group_range(&it))
+        {
+            findings.error(entry.complain(
+                "it is not a range of IPv4 groups",
+                "type a prefix within 224.0.0.0/4",
+            ));
+        }
+    }
+    let is_unicast =
+        |ip| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [1..=126 | 128..=223, ..]));
+    for entry in pim
+        .blocks(&RP)
+        .filter(|it| !it.peek(&RP_ADDRESS).is_none_or(is_unicast))
+    {
+        findings.error(entry.blame(
+            &RP_ADDRESS,
+            "it is not an IPv4 unicast address",
+            "type the address of the rendezvous point",
+        ));
+    }
+}
