@@ -58,11 +58,14 @@ class Namespace:
         self.shell(f"ethtool -K {device} rx off; ip link set {device} up")
 
     def tcp_socket(self, family: socket.AddressFamily) -> socket.socket:
+        return self.open_socket(family, socket.SOCK_STREAM)
+
+    def open_socket(self, family: socket.AddressFamily, kind: socket.SocketKind) -> socket.socket:
         def create() -> socket.socket:
             with open(f"/run/netns/{self.name}") as namespace:
                 if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
                     raise OSError(ctypes.get_errno(), f"cannot enter the namespace {self.name}")
-            return socket.socket(family)
+            return socket.socket(family, kind)
 
         # setns moves only the calling thread.
         with ThreadPoolExecutor(1) as thread:

@@ -15,6 +15,7 @@ mod idle;
 mod large_site;
 pub mod links;
 pub mod management;
+mod multicast;
 mod operators;
 mod pair;
 mod peer;
@@ -48,6 +49,7 @@ pub use idle::IdleArgs;
 pub use large_site::LargeSiteArgs;
 pub use links::LinksArgs;
 pub use management::ManagementArgs;
+pub use multicast::MulticastArgs;
 pub use raft::RaftArgs;
 pub use replication::{MemberArgs, ReplicationArgs};
 pub use report::Layout;
@@ -97,6 +99,8 @@ pub enum BenchCommand {
     Links(LinksArgs),
     /// Commit time of a large configuration, and the cost of 180 days of metric history.
     Management(ManagementArgs),
+    /// Outage of a multicast stream after a node failure, compared with unicast.
+    Multicast(MulticastArgs),
     /// Cost of a frame's round trip to user space, per socket type.
     Ports(PortsArgs),
     /// Commit throughput and latency of the durable Raft group.
@@ -134,6 +138,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::LargeSite(args)) => large_site::run(args),
         LabCommand::Bench(BenchCommand::Links(args)) => links::run(args),
         LabCommand::Bench(BenchCommand::Management(args)) => management::run(args),
+        LabCommand::Bench(BenchCommand::Multicast(args)) => multicast::run(args),
         LabCommand::Bench(BenchCommand::Ports(args)) => fast_path::ports::run(args),
         LabCommand::Bench(BenchCommand::Raft(args)) => raft::run(args),
         LabCommand::Bench(BenchCommand::Replication(args)) => replication::run(args),

@@ -6,6 +6,7 @@ pub(crate) mod fast_path;
 pub(crate) mod link_layer;
 pub(crate) mod local_services;
 pub(crate) mod multi_wan;
+pub(crate) mod multicast;
 pub(crate) mod nat;
 pub(crate) mod office;
 pub(crate) mod trunks;

@@ -53,6 +53,7 @@ const SUITES: &[Suite] = &[
     ("fast_path", gateway::fast_path::CASES),
     ("capacity", gateway::capacity::CASES),
     ("multi_wan", gateway::multi_wan::CASES),
+    ("multicast", gateway::multicast::CASES),
     ("nat", gateway::nat::CASES),
     ("uplinks", gateway::uplinks::CASES),
     ("trunks", gateway::trunks::CASES),

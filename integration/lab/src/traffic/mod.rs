@@ -7,6 +7,7 @@ pub mod echo;
 pub mod pattern;
 pub mod ping;
 pub mod stamped;
+pub mod stream;
 pub mod tap;
 pub mod tcp;
 pub mod timeline;

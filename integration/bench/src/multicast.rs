@@ -1,0 +1,119 @@
+//! `tandem lab bench multicast`: compares the outage of a multicast and a unicast stream in the same node failures.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use lab::failure::Audience;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::pair_witness::{CLIENT, PairWitness, SERVER};
+use lab::traffic::stream::{Receiver, Sender};
+use lab::traffic::unix_nanos;
+use runtime::Clock;
+use serde_json::json;
+
+use crate::pair::{Copies, Pair, default_timers, start_tandem};
+use crate::report::{self, Case, median};
+
+const GROUP: Ipv4Addr = Ipv4Addr::new(233, 252, 0, 1);
+const PORT: u16 = 5004;
+const INTERVAL: Duration = Duration::from_micros(500);
+const TARGET_RATIO: f64 = 1.5;
+const CONFIGURATION: &str = "
+config authority service tv address 233.252.0.0/24
+config authority service tv access-policy lan permission allow
+config authority service tv multicast-sender-policy 203.0.113.0/24 permission allow
+config authority router pair routing default-instance igmp interface a lan upstream false
+config authority router pair routing default-instance igmp interface a wan upstream true
+";
+
+/// Benchmark options.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Exit status:
+  0 the median multicast outage is at most 1.5 times the unicast outage
+  1 it is longer, or the lab failed
+
+Examples:
+  tandem lab bench multicast
+  tandem lab bench multicast --rounds 9 --json")]
+pub struct MulticastArgs {
+    /// Number of node failures.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=20))]
+    pub rounds: u8,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub(crate) fn run(args: &MulticastArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| {
+        let [multicast, unicast] = measure(args.rounds, sandbox)?;
+        let [ours, peer] = [&multicast, &unicast].map(|it| median(it).unwrap_or_default());
+        let target =
+            format!("{ours:.1} ms against {peer:.1} ms for unicast (target {TARGET_RATIO} x)");
+        let case = Case {
+            details: json!({ "multicast": multicast, "unicast": unicast }),
+            ..report::case(
+                "median multicast outage",
+                ours,
+                Some(("unicast", peer)),
+                (&target, ours <= peer * TARGET_RATIO),
+            )
+        };
+        Ok(report::conclude("multicast", "ms", &[case], args.json))
+    })
+}
+
+/// The multicast and the unicast outages, in milliseconds.
+fn measure(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let mut testbed = start_tandem(
+        PairWitness::build()?,
+        sandbox,
+        default_timers(),
+        CONFIGURATION,
+        clock,
+    )?;
+    let pair: &mut dyn Pair = &mut testbed;
+    pair.wait_until_ready(Copies::default(), &progress)?;
+    let PairWitness { client, server, .. } = pair.network();
+    let [group, unicast] = [GROUP, SERVER].map(|ip| SocketAddr::from((ip, PORT)));
+    let receivers = [
+        Receiver::start(client, "lan0", group, None)?,
+        Receiver::start(server, "wan0", unicast, None)?,
+    ];
+    let _senders = [
+        Sender::start(server, SERVER.into(), group, INTERVAL)?,
+        Sender::start(client, CLIENT.into(), unicast, INTERVAL)?,
+    ];
+    let mut outages = [Vec::new(), Vec::new()];
+    for _ in 0..rounds {
+        let active = pair.wait_until_ready(Copies { tcp: 0, crowd: 1 }, &progress)?;
+        await_datagrams(&receivers, clock)?;
+        let before = unix_nanos();
+        pair.fail(active)?;
+        await_datagrams(&receivers, clock)?;
+        for (outages, receiver) in outages.iter_mut().zip(&receivers) {
+            outages.push(receiver.outage_since(before).as_secs_f64() * 1e3);
+        }
+        pair.bring_back(active)?;
+    }
+    progress.end();
+    Ok(outages)
+}
+
+fn await_datagrams(receivers: &[Receiver], clock: Clock) -> Result<()> {
+    let (since, deadline) = (unix_nanos(), clock.now() + Duration::from_secs(20));
+    while receivers.iter().any(|it| it.count_since(since) < 2000) {
+        ensure!(
+            clock.now() < deadline,
+            "a stream did not arrive within 20 s"
+        );
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
+}

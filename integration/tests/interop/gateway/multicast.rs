@@ -1,0 +1,296 @@
+//! The IGMP and MLD proxy, between Linux hosts on snooping bridges. `integration/guest/pim.py` tests PIM.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::reply::list;
+use integration::{Files, Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::host::Host;
+use lab::link::Plug;
+use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6};
+use lab::topology::{Groups, Side};
+use lab::traffic::stream::{Receiver, Sender};
+use lab::traffic::unix_nanos;
+
+use super::run;
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(streams_survive_node_failures_and_stop_after_the_last_leave),
+    case!(denied_senders_and_receivers_get_nothing),
+    case!(older_versions_are_proxied_with_a_group_on_each_node).slow(),
+];
+
+const SETTINGS: &[&str] = &[
+    "service tv address 233.252.0.0/25",
+    "service tv address ff3e::db8:0:0/112",
+    "service tv transport udp port-range 5004",
+    "service tv access-policy lan permission allow",
+    "service tv multicast-sender-policy 203.0.113.10/32 permission allow",
+    "service tv multicast-sender-policy 2001:db8:2::10/128 permission allow",
+    "router pair routing default-instance igmp interface a lan upstream false",
+    "router pair routing default-instance igmp interface a wan upstream true",
+    "router pair routing default-instance mld interface a lan upstream false",
+    "router pair routing default-instance mld interface a wan upstream true",
+];
+
+fn v4(group: u8) -> SocketAddr {
+    (Ipv4Addr::new(233, 252, 0, group), 5004).into()
+}
+
+fn v6(range: u16, group: u16) -> SocketAddr {
+    (Ipv6Addr::new(0xff3e, 0, 0, 0, 0, 0xdb8, range, group), 5004).into()
+}
+
+fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.configure(active, SETTINGS)?;
+    Ok((pair, active))
+}
+
+/// Makes the WAN bridge a querier that delivers only reported groups.
+fn start_upstream_querier(pair: &Pair, igmp_version: u8) -> Result<()> {
+    let switch = pair.network.switch.host();
+    switch.set("ipv6.conf.wan.disable_ipv6", "0")?;
+    let options = format!(
+        "mcast_igmp_version {igmp_version} mcast_mld_version {}",
+        igmp_version - 1
+    );
+    for options in [
+        options.as_str(),
+        "mcast_query_response_interval 100 mcast_query_interval 200 mcast_startup_query_interval 100",
+        "mcast_snooping 1 mcast_querier 1",
+    ] {
+        run(switch, &format!("ip link set wan type bridge {options}"))?;
+    }
+    Ok(())
+}
+
+fn send(host: &Host, source: impl Into<IpAddr>, group: SocketAddr) -> Result<Sender> {
+    Sender::start(host, source.into(), group, Duration::from_millis(10))
+}
+
+fn join(host: &Host, group: SocketAddr) -> Result<Receiver> {
+    Receiver::start(host, "lan0", group, None)
+}
+
+fn arrive(pair: &Pair, side: Side, receivers: &[Receiver]) -> Result<()> {
+    let since = unix_nanos();
+    let counts = || receivers.iter().map(|it| it.count_since(since));
+    wait::until_true("the streams", || Ok(counts().all(|it| it >= 30))).with_context(|| {
+        let views =
+            ["mroute", "drops"].map(|it| pair.show(side, it).unwrap_or_default().to_string());
+        format!(
+            "received {:?}\n{}",
+            counts().collect::<Vec<_>>(),
+            views.join("\n")
+        )
+    })
+}
+
+fn has_routes(pair: &Pair, side: Side, count: usize) -> Result<()> {
+    wait::until_true(&format!("{count} routes on {side:?}"), || {
+        let reply = pair.show(side, "mroute")?;
+        ensure!(list(&reply, "routes").len() == count, "{reply}");
+        Ok(true)
+    })
+}
+
+/// Waits until `ports` ports of the WAN bridge have joined the first group of each family.
+fn is_joined_upstream(pair: &Pair, ports: usize) -> Result<()> {
+    wait::until_true(&format!("{ports} upstream memberships"), || {
+        let table = run(pair.network.switch.host(), "bridge mdb show dev wan")?;
+        for group in [v4(1), v6(0, 1)] {
+            ensure!(
+                table.matches(&format!("grp {} ", group.ip())).count() == ports,
+                "{table}"
+            );
+        }
+        Ok(true)
+    })
+}
+
+/// Waits for a second in which the probe counts nothing.
+fn lan_falls_silent(pair: &Pair) -> Result<()> {
+    let counter = || run(&pair.network.client, "nft list chain netdev probe input");
+    wait::until_true("the streams to stop", || {
+        let before = counter()?;
+        ensure!(
+            !before.contains("packets 0 "),
+            "the probe never saw a stream"
+        );
+        std::thread::sleep(Duration::from_secs(1));
+        Ok(counter()? == before)
+    })
+}
+
+/// Makes the LAN bridge flood, and counts the datagrams at the client whether or not it has joined.
+fn start_lan_probe(pair: &Pair) -> Result<()> {
+    run(
+        pair.network.switch.host(),
+        "ip link set lan type bridge mcast_snooping 0",
+    )?;
+    let rules = "nft add table netdev probe ; \
+        add chain netdev probe input { type filter hook ingress device lan0 priority 0 ; } ; \
+        add rule netdev probe input udp dport 5004 counter";
+    run(&pair.network.client, rules).map(drop)
+}
+
+fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first) = start(sandbox)?;
+    start_upstream_querier(&pair, 3)?;
+    start_lan_probe(&pair)?;
+    let (client, server) = (&pair.network.client, &pair.network.server);
+    let _senders = [
+        send(server, SERVER, v4(1))?,
+        send(server, SERVER, v4(2))?,
+        send(server, SERVER_V6, v6(0, 1))?,
+    ];
+    let receivers = [
+        join(client, v4(1))?,
+        Receiver::start(client, "lan0", v4(2), Some(SERVER))?,
+        join(client, v6(0, 1))?,
+    ];
+    arrive(&pair, first, &receivers)?;
+    is_joined_upstream(&pair, 2)?;
+    ensure!(receivers.iter().all(|it| it.duplicates() == 0));
+
+    // The client sends nothing from here on, so the restarted node can learn the memberships only from its peer.
+    run(
+        client,
+        "nft add table inet mute ; add chain inet mute output { type filter hook output priority 0 ; policy drop ; }",
+    )?;
+    has_routes(&pair, first.other(), 3)?;
+    pair.fail(first)?;
+    arrive(&pair, first.other(), &receivers)?;
+    pair.network.plug_in(first)?;
+    pair.start(Member::Node(first))?;
+    pair.ready()?;
+    has_routes(&pair, first, 3)?;
+    pair.kill(Member::Witness)?;
+    pair.fail(first.other())?;
+    arrive(&pair, first, &receivers)?;
+    run(&pair.network.client, "nft delete table inet mute")?;
+
+    // The rest runs without a quorum.
+    let other = Host::new("other")?;
+    pair.network
+        .switch
+        .connect(&other, Plug::new("lan", "lan0"))?;
+    run(&other, "ip address add 192.0.2.101/24 dev lan0")?;
+    run(&other, "ip route add default via 192.0.2.1")?;
+    let remaining = [join(&other, v4(1))?];
+    drop(receivers);
+    has_routes(&pair, first, 1)?;
+    arrive(&pair, first, &remaining)?;
+    drop(remaining);
+    lan_falls_silent(&pair)?;
+    is_joined_upstream(&pair, 0)
+}
+
+fn denied_senders_and_receivers_get_nothing(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = start(sandbox)?;
+    pair.configure(
+        active,
+        &[
+            "service closed address 233.252.0.128/26",
+            "service closed address ff3e::db8:1:0/112",
+            "service closed scope public",
+            "service closed access-policy lan permission deny",
+        ],
+    )?;
+    start_lan_probe(&pair)?;
+    let (client, server) = (&pair.network.client, &pair.network.server);
+    // The bridge delivers every stream to the router, so that only the policy can stop it.
+    run(
+        pair.network.switch.host(),
+        "ip link set wan type bridge mcast_snooping 0",
+    )?;
+    run(server, "ip address add 203.0.113.11/24 dev wan0")?;
+    run(server, "ip address add 2001:db8:2::11/64 dev wan0 nodad")?;
+    let mut denied = Vec::new();
+    for (reason, source, group) in [
+        ("IPv4 sender", "203.0.113.11".parse::<IpAddr>()?, v4(2)),
+        ("IPv6 sender", "2001:db8:2::11".parse()?, v6(0, 2)),
+        ("IPv4 receiver", SERVER.into(), v4(129)),
+        ("IPv6 receiver", SERVER_V6.into(), v6(1, 1)),
+        ("port", SERVER.into(), SocketAddr::new(v4(1).ip(), 5005)),
+        ("group", SERVER.into(), v4(200)),
+    ] {
+        denied.push((reason, send(server, source, group)?, join(client, group)?));
+    }
+    for (source, group) in [
+        (IpAddr::from(CLIENT), v4(130)),
+        (CLIENT_V6.into(), v6(1, 2)),
+    ] {
+        denied.push((
+            "uplink with NAT",
+            send(client, source, group)?,
+            Receiver::start(server, "wan0", group, None)?,
+        ));
+    }
+    let _senders = [
+        send(server, SERVER, v4(1))?,
+        send(server, SERVER_V6, v6(0, 1))?,
+    ];
+    let allowed = [join(client, v4(1))?, join(client, v6(0, 1))?];
+    has_routes(&pair, active, 4)?;
+    arrive(&pair, active, &allowed)?;
+    for reason in ["access-denied", "no-service", "multicast-no-receiver"] {
+        wait::until_true(reason, || Ok(pair.dropped(active, reason)? > 100))?;
+    }
+    pair.tell(active, &["show", "igmp"])?.did("192.0.2.100")?;
+    pair.tell(active, &["show", "mroute"])?
+        .did("ff3e::db8:0:1")?;
+
+    pair.configure(active, &["service tv access-policy lan permission deny"])?;
+    lan_falls_silent(&pair)?;
+    for (reason, _, receiver) in &denied {
+        ensure!(
+            receiver.count_since(0) == 0,
+            "a denied stream arrived: {reason}"
+        );
+    }
+    Ok(())
+}
+
+fn older_versions_are_proxied_with_a_group_on_each_node(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = Pair::prepare(
+        sandbox,
+        TANDEM,
+        Files {
+            groups: Groups::Apart,
+            ..Files::default()
+        },
+    )?;
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    for side in Side::BOTH {
+        pair.active(side)?;
+        pair.verdict(side, "protected")?;
+    }
+    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.configure(Side::A, SETTINGS)?;
+    start_upstream_querier(&pair, 2)?;
+    start_lan_probe(&pair)?;
+    let (client, server) = (&pair.network.client, &pair.network.server);
+    client.set("ipv4.conf.lan0.force_igmp_version", "2")?;
+    client.set("ipv6.conf.lan0.force_mld_version", "1")?;
+    let _senders = [
+        send(server, SERVER, v4(1))?,
+        send(server, SERVER_V6, v6(0, 1))?,
+    ];
+    let receivers = [join(client, v4(1))?, join(client, v6(0, 1))?];
+    is_joined_upstream(&pair, 2)?;
+    arrive(&pair, Side::A, &receivers)?;
+    ensure!(receivers.iter().all(|it| it.duplicates() == 0));
+    drop(receivers);
+    lan_falls_silent(&pair)?;
+    is_joined_upstream(&pair, 0)
+}
