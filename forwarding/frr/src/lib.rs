@@ -13,12 +13,16 @@
 //! forwards nothing, and FRR exits whenever the node does. Daemons are always killed, which
 //! neighbours treat as a graceful restart. For a permanent shutdown, call [`take_leave`] first.
 
+mod clear;
+mod collision;
 mod daemon;
 mod fpm;
+mod grace;
 mod installation;
 mod log;
 mod namespace;
 mod observation;
+mod ospf_restart;
 mod pim;
 mod plan;
 mod punt_interfaces;
@@ -26,6 +30,8 @@ mod shutdown;
 mod stack;
 mod vty;
 
+pub use clear::{ClearError, Reset, clear_bgp};
+pub use collision::CollisionGuard;
 pub use daemon::{Daemon, DaemonState};
 pub use installation::{Installation, Missing, Version};
 pub use namespace::{Namespace, NamespaceError, THREAD};

@@ -40,11 +40,7 @@ pub(crate) async fn forward(
 /// Removes the timestamp and any password.
 fn message(line: &str) -> &str {
     let message = line.split_once("] ").map_or(line, |(_, message)| message);
-    message
-        .split(" password ")
-        .next()
-        .unwrap_or_default()
-        .trim()
+    crate::vty::before_secret(message).trim()
 }
 
 #[derive(Default)]

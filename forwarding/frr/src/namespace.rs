@@ -25,7 +25,7 @@ pub(crate) const PRIVATE: &str = "/run";
 /// FRR's configuration directory.
 pub(crate) const CONFIGURATION: &str = "/etc/frr";
 /// Where FRR 10 keeps OSPF state and its database.
-const STATE: &str = "/var/lib/frr";
+pub(crate) const STATE: &str = "/var/lib/frr";
 
 /// Work that waits for the thread; whoever has more waits.
 const JOBS: usize = 4;

@@ -106,7 +106,10 @@ impl Observation {
             let its = awaited
                 .iter()
                 .filter(|(of, _)| of.is_none_or(|of| of == origin));
-            let its: Vec<_> = its.map(|(_, words)| words.clone()).collect();
+            let mut its: Vec<_> = its.map(|(_, words)| words.clone()).collect();
+            if origin == Origin::Ospf && its.is_empty() {
+                its = unfinished_restarts(home, plan).await;
+            }
             let said = if its.is_empty() {
                 let counted = selected(home, origin).await;
                 let silent = |_| Progress::Awaits(vec![Daemon::Zebra.to_string()]);
@@ -230,6 +233,42 @@ fn adjacencies(version: OspfVersion, answer: &Value) -> Vec<OspfAdjacency> {
         })
     };
     by_id.chain(listed).filter_map(adjacency).collect()
+}
+
+/// A restarting daemon installs no routes until all its former neighbours are back. It then flushes its Grace-LSAs.
+async fn unfinished_restarts(home: &Path, plan: &Plan) -> Vec<String> {
+    let mut awaited = Vec::new();
+    for (&daemon, links) in &plan.restart_links {
+        let question = if daemon == Daemon::Ospf {
+            "ip ospf database opaque-link self-originate"
+        } else {
+            "ipv6 ospf6 database self-originated"
+        };
+        let database = async { Vty::open(home, daemon).await?.show(question).await };
+        if !links.is_empty() && database.await.as_ref().map_or(true, has_grace_lsa) {
+            awaited.push(format!("the end of {daemon}'s graceful restart"));
+        }
+    }
+    awaited
+}
+
+/// Searches at any depth, because the layout depends on the daemon and its version.
+fn has_grace_lsa(database: &Value) -> bool {
+    const MAX_AGE: u64 = 3_600;
+    let is_live = |(field, kind, age): (&str, &str, &str)| {
+        database.get(field).is_some_and(|it| it == kind)
+            && database
+                .get(age)
+                .and_then(Value::as_u64)
+                .is_some_and(|it| it < MAX_AGE)
+    };
+    [("opaqueType", "Grace-LSA", "lsaAge"), ("type", "GR", "age")]
+        .into_iter()
+        .any(is_live)
+        || members(database)
+            .map(|(_, it)| it)
+            .chain(items(database))
+            .any(has_grace_lsa)
 }
 
 /// How many routes of `origin` zebra has installed.

@@ -10,14 +10,15 @@ mod stanza;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use config::valid::{BgpNeighbor, OspfVersion, Protocols};
+use config::valid::{BgpNeighbor, OspfVersion, Protocols, RouteSource};
 use ipnet::IpNet;
 use routing::{StaticRoute, StaticTarget};
 use types::Giid;
 
 use crate::daemon::Daemon;
 use crate::installation::Version;
-pub(crate) use stanza::{Stanza, changes, lines};
+pub(crate) use ospf::RestartLink;
+pub(crate) use stanza::{Stanza, changes, difference, lines};
 
 /// A network-interface as FRR is to see it.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -53,6 +54,9 @@ pub struct Plan {
     pub(crate) texts: BTreeMap<Daemon, Vec<Stanza>>,
     /// Where each version of OSPF is spoken.
     pub(crate) adjacent: BTreeSet<(OspfVersion, Giid)>,
+    /// For each OSPF daemon, the links on which it restarts gracefully.
+    pub(crate) restart_links: BTreeMap<Daemon, Vec<RestartLink>>,
+    pub(crate) loopbacks: BTreeSet<IpAddr>,
 }
 
 impl Plan {
@@ -61,6 +65,13 @@ impl Plan {
         let mut plan = Self {
             texts: essential_daemons(setting),
             adjacent: setting.adjacent().collect(),
+            restart_links: setting
+                .protocols
+                .ospf
+                .iter()
+                .map(|it| (Daemon::of(it.version), ospf::restart_links(setting, it)))
+                .collect(),
+            loopbacks: setting.protocols.loopbacks.iter().copied().collect(),
         };
         if let Some(config) = &setting.protocols.bgp {
             plan.texts.insert(Daemon::Bgp, bgp::text(setting, config));
@@ -119,10 +130,12 @@ fn essential_daemons(setting: Setting<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
     // A multihop neighbour may be behind the default route.
     let tracking =
         ["ip", "ipv6"].map(|ip| Stanza::line(format!("{ip} nht resolve-via-default")).initial());
+    let filters = setting.protocols.ospf.iter().flat_map(ospf::inbound_filter);
+    let moved = tracking.into_iter().chain(filters);
     if setting.version.major >= 10 {
-        routes.extend(tracking);
+        routes.extend(moved);
     } else {
-        zebra.extend(tracking);
+        zebra.extend(moved);
     }
     if setting.version.has_mgmtd() {
         [
@@ -139,6 +152,12 @@ fn essential_daemons(setting: Setting<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
 /// FRR's name for an interface.
 pub(crate) fn device(giid: Giid) -> String {
     format!("g{}", giid.0)
+}
+
+/// The index of that device. OSPFv3 uses it as the interface ID, which must survive a takeover (RFC 5187).
+pub(crate) fn ifindex(giid: Giid) -> u32 {
+    // The kernel numbers the other devices from 1.
+    0x1_0000 + u32::from(giid.0)
 }
 
 /// FRR keeps one distance for each prefix and next hop, which has to be the lowest.
@@ -164,6 +183,17 @@ fn static_route(route: &StaticRoute) -> String {
     };
     let (ip, prefix) = (ip(route.prefix.addr()), route.prefix);
     format!("{ip} route {prefix} {target}")
+}
+
+/// FRR's name for a source of routes.
+const fn source_name(source: RouteSource, is_v6: bool) -> &'static str {
+    match source {
+        RouteSource::Connected => "connected",
+        RouteSource::Static => "static",
+        RouteSource::Bgp => "bgp",
+        RouteSource::Ospf if is_v6 => "ospf6",
+        RouteSource::Ospf => "ospf",
+    }
 }
 
 /// The word that commands about this family begin with.

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use nix::net::if_::if_nametoindex;
-use rtnetlink::{Handle, LinkUnspec, LinkVeth};
+use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVeth};
 use tokio::task::JoinSet;
 use types::{Giid, MacAddr};
 
 use crate::namespace::{Namespace, NamespaceError, during};
-use crate::plan::{Twin, device};
+use crate::plan::{Twin, device, ifindex};
 
 /// The first device of every namespace.
 const LOOPBACK: u32 = 1;
@@ -29,6 +30,7 @@ pub struct Ends {
 /// The punt interfaces in FRR's namespace.
 pub(crate) struct PuntInterfaces {
     pub(crate) ends: Vec<Ends>,
+    loopbacks: BTreeSet<IpAddr>,
     netlink: Handle,
     _connection: JoinSet<()>,
 }
@@ -44,6 +46,7 @@ impl PuntInterfaces {
         connection.spawn(socket);
         let mut all = Self {
             ends: Vec::new(),
+            loopbacks: BTreeSet::new(),
             netlink,
             _connection: connection,
         };
@@ -60,7 +63,9 @@ impl PuntInterfaces {
 
     async fn add(&self, namespace: &Namespace, twin: &Twin) -> io::Result<Ends> {
         let names = [device(twin.giid), format!("t{}", twin.giid.0)];
-        let pair = LinkVeth::new(&names[0], &names[1]).build();
+        let pair = LinkVeth::new(&names[0], &names[1])
+            .index(ifindex(twin.giid))
+            .build();
         let link = || self.netlink.link();
         link().add(pair).execute().await.map_err(io::Error::other)?;
         let indexes = move || Ok((if_nametoindex(&*names[0])?, if_nametoindex(&*names[1])?));
@@ -83,6 +88,35 @@ impl PuntInterfaces {
         }
         let giid = twin.giid;
         Ok(Ends { giid, inner, outer })
+    }
+
+    /// Gives the loopback device these addresses.
+    pub(crate) async fn set_loopbacks(&mut self, wanted: &BTreeSet<IpAddr>) {
+        for &address in self.loopbacks.symmetric_difference(wanted) {
+            let (addresses, len) = (
+                self.netlink.address(),
+                ipnet::IpNet::from(address).prefix_len(),
+            );
+            let result = if wanted.contains(&address) {
+                addresses.add(LOOPBACK, address, len).execute().await
+            } else {
+                let message = match address {
+                    IpAddr::V4(ip) => AddressMessageBuilder::<Ipv4Addr>::new()
+                        .index(LOOPBACK)
+                        .address(ip, len)
+                        .build(),
+                    IpAddr::V6(ip) => AddressMessageBuilder::<Ipv6Addr>::new()
+                        .index(LOOPBACK)
+                        .address(ip, len)
+                        .build(),
+                };
+                addresses.del(message).execute().await
+            };
+            if let Err(error) = result {
+                tracing::warn!(%error, %address, "cannot change FRR's loopback address");
+            }
+        }
+        self.loopbacks.clone_from(wanted);
     }
 
     /// From now on these have no carrier, and all others have.

@@ -1,6 +1,7 @@
 //! The actor that supervises the daemons and converts their output into ordered RIB events.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::daemon::{Daemon, DaemonState, Supervised};
 use crate::fpm::{FpmEvent, Manager};
 use crate::namespace::{Namespace, NamespaceError};
 use crate::observation::Observation;
-use crate::plan::{Plan, Twin, changes, lines};
+use crate::ospf_restart::Restart;
+use crate::plan::{Plan, Twin, changes, difference};
 use crate::punt_interfaces::{Ends, PuntInterfaces};
 use crate::shutdown::take_leave;
 use crate::vty::{Vty, VtyError};
@@ -49,6 +51,8 @@ pub struct Status {
     pub daemons: BTreeMap<Daemon, DaemonState>,
     /// What they said last.
     pub observation: Observation,
+    /// The interfaces and addresses on which OSPF is restarting gracefully.
+    pub restarting: BTreeSet<(Giid, IpAddr)>,
 }
 
 /// FRR's namespaces, and everything in them. Dropped, they are gone.
@@ -60,6 +64,7 @@ pub struct Stack {
     home: PathBuf,
     clock: Clock,
     daemons: BTreeMap<Daemon, Supervised>,
+    restarts: BTreeMap<Daemon, Restart>,
     down: BTreeSet<Giid>,
     /// At most one. What it finds is of the daemons that ran when it began: it goes when one of them does.
     observing: JoinSet<(Observation, Vec<(Origin, Progress)>)>,
@@ -85,6 +90,7 @@ impl Stack {
             home: home.to_owned(),
             clock,
             daemons: BTreeMap::new(),
+            restarts: BTreeMap::new(),
             down: BTreeSet::new(),
             observing: JoinSet::new(),
             observe_at: Instant::START,
@@ -207,6 +213,8 @@ impl Stack {
             .collect();
         take_leave(&self.home, &unwanted, self.clock).await;
         self.daemons.retain(|daemon, _| is_wanted(daemon));
+        self.restarts.retain(|daemon, _| is_wanted(daemon));
+        self.twins.set_loopbacks(&orders.plan.loopbacks).await;
         for &daemon in orders.plan.texts.keys() {
             if orders.may_start {
                 self.start_if_due(daemon, &orders.plan).await;
@@ -214,6 +222,10 @@ impl Stack {
             if let Err(error) = self.reconfigure(daemon, &orders.plan).await {
                 tracing::warn!(%error, "restarting {daemon} to apply its new configuration");
                 self.end(daemon);
+                if let Some(restart) = self.restarts.get_mut(&daemon) {
+                    // The router ID may have changed, and the old adjacencies would then never return.
+                    *restart = Restart::default();
+                }
             }
         }
         if orders.down != self.down && self.twins.cut(&orders.down).await.is_ok() {
@@ -240,6 +252,13 @@ impl Stack {
             .entry(daemon)
             .or_default()
             .is_due(self.clock.now());
+        if is_due
+            && let Some(links) = plan.restart_links.get(&daemon)
+            && self.restarts.get(&daemon).is_none_or(Restart::is_used)
+        {
+            let restart = Restart::announce(&self.namespace, links, self.clock).await;
+            self.restarts.insert(daemon, restart);
+        }
         // A daemon that finds no zebra retries only after seconds, and zebra floods the log without mgmtd.
         // bgpd waits for staticd, so that redistributed routes precede its End-of-RIB.
         let mut earlier = self
@@ -253,6 +272,11 @@ impl Stack {
             && let Some((supervised, text)) =
                 self.daemons.get_mut(&daemon).zip(plan.texts.get(&daemon))
         {
+            if let Some(restart) = self.restarts.get_mut(&daemon)
+                && !restart.finish(&self.namespace, daemon).await
+            {
+                return;
+            }
             let _may_be_absent = std::fs::remove_file(self.home.join(daemon.socket()));
             let place = (&self.namespace, self.programs.as_path());
             let has_mgmtd = plan.texts.contains_key(&Daemon::Mgmt);
@@ -273,12 +297,13 @@ impl Stack {
         let Some(old) = supervised.text().filter(|old| *old != new) else {
             return Ok(());
         };
-        let mut changes = changes(old, new).ok_or(VtyError::TooLate)?;
-        if daemon == Daemon::Mgmt {
-            // Its lines are independent, and it validates the whole configuration after each one.
-            let applied = BTreeSet::from_iter(lines(old));
-            changes.retain(|line| !applied.contains(line));
-        }
+        // mgmtd's stanzas are independent, and it validates the whole configuration after each line.
+        let changes = if daemon == Daemon::Mgmt {
+            difference(old, new)
+        } else {
+            changes(old, new)
+        };
+        let changes = changes.ok_or(VtyError::TooLate)?;
         match Vty::open(&self.home, daemon).await {
             Ok(mut vty) => vty.configure(&changes).await?,
             Err(_) if is_young => return Ok(()),
@@ -295,6 +320,11 @@ impl Stack {
                 .map(|(daemon, it)| (*daemon, it.state.clone()))
                 .collect(),
             observation: self.observation.clone(),
+            restarting: self
+                .restarts
+                .values()
+                .flat_map(|it| it.links(self.clock.now()))
+                .collect(),
         }
     }
 }

@@ -52,6 +52,14 @@ impl Vty {
         }
     }
 
+    /// Runs a command that prints nothing unless it fails.
+    pub(crate) async fn execute(&mut self, command: &str) -> Result<(), VtyError> {
+        match self.tell(command).await?.trim() {
+            "" => Ok(()),
+            text => Err(VtyError::Refused(text.to_owned())),
+        }
+    }
+
     /// Changes the configuration; ends at the first line that is refused.
     pub(crate) async fn configure(&mut self, lines: &[String]) -> Result<(), VtyError> {
         self.tell("configure terminal").await?;
@@ -99,5 +107,14 @@ impl Vty {
 
 /// An answer may quote the line.
 fn is_secret(command: &str) -> bool {
-    command.contains(" password ")
+    before_secret(command) != command
+}
+
+/// `text` up to the first keyword that introduces a secret.
+pub(crate) fn before_secret(text: &str) -> &str {
+    [" password ", " authentication-key ", " message-digest-key "]
+        .into_iter()
+        .fold(text, |text, keyword| {
+            text.split(keyword).next().unwrap_or_default()
+        })
 }

@@ -134,6 +134,12 @@ impl PartialEq for NextHops {
 pub struct Speaker {
     /// BGP of these hosts.
     pub bgp: BTreeSet<IpAddr>,
+    /// Those of them whose connection attempts are refused, to avoid a collision with FRR's own.
+    pub outgoing_only: BTreeSet<IpAddr>,
+    /// FRR's addresses that are on no interface.
+    pub loopbacks: BTreeSet<IpAddr>,
+    /// The interfaces and source addresses on which OSPF is restarting, and must send no Hello without neighbours.
+    pub restarting: BTreeSet<(Giid, IpAddr)>,
     /// BFD of these.
     pub bfd: BTreeSet<IpAddr>,
     /// OSPF on these interfaces.
@@ -147,8 +153,15 @@ impl Speaker {
     pub(crate) fn hears(&self, interface: Giid, ip: &IpPacket) -> bool {
         match ip.payload {
             Payload::Tcp {
-                src_port, dst_port, ..
-            } => (src_port == BGP || dst_port == BGP) && self.bgp.contains(&ip.src),
+                src_port,
+                dst_port,
+                flags,
+                ..
+            } => {
+                (src_port == BGP || dst_port == BGP)
+                    && self.bgp.contains(&ip.src)
+                    && !(dst_port == BGP && flags.syn() && self.outgoing_only.contains(&ip.src))
+            }
             Payload::Udp { .. } => wire::bfd::is_control(ip) && self.bfd.contains(&ip.src),
             Payload::Other | Payload::LaterFragment => {
                 ip.protocol == Protocol::OSPF && self.ospf.contains(&interface)

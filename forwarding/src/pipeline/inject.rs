@@ -102,11 +102,26 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        let Some(own) = self.env.topology.own_on(interface, packet.ip.src) else {
+        let (speaker, src) = (self.env.routing.speaker.as_deref(), packet.ip.src);
+        let is_loopback = speaker.is_some_and(|it| it.loopbacks.contains(&src));
+        let role = match self.env.topology.own_on(interface, src) {
+            Some(own) => own.role,
+            None if is_loopback && interface.plan.shared => OwnRole::Virtual,
+            None if is_loopback => OwnRole::Local,
             // The kernel sends multicast listener reports from the unspecified address.
-            return Ok(Outcome::Consumed);
+            None => return Ok(Outcome::Consumed),
         };
-        if own.role == OwnRole::Virtual && !self.env.part(interface).has_role() {
+        // Such a Hello names no designated router, so a helper would elect another one when the restart ends.
+        if packet.ip.protocol == Protocol::OSPF
+            && speaker.is_some_and(|it| it.restarting.contains(&(interface.plan.giid, src)))
+            && packet
+                .frame
+                .get(packet.ip.layout.l4..)
+                .is_some_and(wire::ospf::is_one_way_hello)
+        {
+            return Ok(Outcome::Consumed);
+        }
+        if role == OwnRole::Virtual && !self.env.part(interface).has_role() {
             return Err(DropReason::Standby);
         }
         // The node sends IGMP itself, and passive interfaces send no PIM.
@@ -132,11 +147,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
             }
         };
-        rewrite::set_macs(
-            packet.frame,
-            dst,
-            interface.mac_for(own.role, packet.ip.dst),
-        );
+        rewrite::set_macs(packet.frame, dst, interface.mac_for(role, packet.ip.dst));
         let (frame, offload) = finished(packet)?;
         self.out.transmit(interface.port, frame, offload);
         Ok(Outcome::Sent)

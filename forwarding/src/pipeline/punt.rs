@@ -148,8 +148,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Whether FRR runs on this node, and the packet is from one of its neighbours.
     fn is_routing_protocol(&self, interface: &Interface, ip: &IpPacket) -> bool {
         let speaker = self.env.routing.speaker.as_ref();
-        speaker.is_some_and(|speaker| speaker.hears(interface.plan.giid, ip))
-            && (ip.dst.is_multicast() || self.env.topology.own_on(interface, ip.dst).is_some())
+        speaker.is_some_and(|speaker| {
+            speaker.hears(interface.plan.giid, ip)
+                && (ip.dst.is_multicast()
+                    || self.env.topology.own_on(interface, ip.dst).is_some()
+                    || speaker.loopbacks.contains(&ip.dst))
+        })
     }
 
     fn punt_to_frr(

@@ -42,6 +42,7 @@ pub(super) struct LocalStack {
     links: (BTreeSet<Giid>, Instant),
     /// Since when each BGP neighbour has had routes of ours, and whether it keeps them while we restart.
     announced: BTreeMap<IpAddr, (Instant, bool)>,
+    collisions: frr::CollisionGuard,
 }
 
 /// One life of the stack. Dropped, it ends.
@@ -178,6 +179,34 @@ impl LocalStack {
                 orders.down = down;
             }
         });
+        self.guard_restarts(intent, now);
+    }
+
+    /// Has the data plane withhold the packets that would end a graceful restart.
+    fn guard_restarts(&mut self, intent: &Intent, now: Instant) {
+        let status = self.status();
+        let Some(run) = &mut self.run else { return };
+        let is_held = self
+            .rib
+            .protocols()
+            .get(&Origin::Bgp)
+            .is_some_and(|it| it.holds_since().is_some());
+        let bgp = intent
+            .protocols
+            .iter()
+            .flat_map(|it| &it.bgp)
+            .filter(|it| is_held && it.restart == RestartMode::Enabled);
+        let neighbors = bgp
+            .flat_map(|it| &it.neighbors)
+            .filter(|it| !it.is_passive)
+            .map(|it| it.address);
+        let refused = self
+            .collisions
+            .refused(neighbors, &status.observation.sessions, now);
+        if refused != run.speaker.outgoing_only || status.restarting != run.speaker.restarting {
+            let speaker = Arc::make_mut(&mut run.speaker);
+            (speaker.outgoing_only, speaker.restarting) = (refused, status.restarting);
+        }
     }
 
     fn look_at_sessions(&mut self, now: Instant) {
@@ -278,6 +307,9 @@ impl Run {
                 .map(|it| it.giid)
                 .collect(),
             bgp: setting.neighbors().map(|it| it.address).collect(),
+            outgoing_only: BTreeSet::new(),
+            loopbacks: protocols.loopbacks.iter().copied().collect(),
+            restarting: BTreeSet::new(),
             bfd: with_bfd.map(|it| it.address).collect(),
             ospf: setting.adjacent().map(|(_, interface)| interface).collect(),
         });

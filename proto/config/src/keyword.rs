@@ -187,6 +187,22 @@ impl Keyword for RestartMode {
     ];
 }
 
+/// `ospf area interface authentication-type`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum OspfAuthenticationType {
+    None,
+    Simple,
+    Md5,
+}
+
+impl Keyword for OspfAuthenticationType {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("none", Self::None),
+        ("simple", Self::Simple),
+        ("md5", Self::Md5),
+    ];
+}
+
 impl Keyword for OspfVersion {
     const WORDS: &'static [(&'static str, Self)] = &[("ospfv2", Self::V2), ("ospfv3", Self::V3)];
 }

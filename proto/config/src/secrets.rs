@@ -125,7 +125,7 @@ pub fn pretend(text: &str) -> String {
     unmark(text, |found| Some(placeholder(found.leaf)))
 }
 
-fn placeholder(leaf: &Leaf) -> String {
+pub(crate) fn placeholder(leaf: &Leaf) -> String {
     let method = if let Kind::Hash(method) = leaf.kind {
         method
     } else {

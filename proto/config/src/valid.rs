@@ -48,8 +48,8 @@ pub use service_path::{FailureTrigger, ProbeProfile, Reachability, RouteOptions}
 pub use telemetry::{Collector, OtlpCompression, OtlpProtocol};
 
 pub use routing::{
-    Attributes, Bgp, BgpNeighbor, NetworkType, Ospf, OspfInterface, OspfVersion, Placement,
-    Protocols, RestartMode, RouteSource, Statement,
+    Attributes, Bgp, BgpNeighbor, NetworkType, Ospf, OspfAuthentication, OspfInterface,
+    OspfVersion, Placement, Protocols, Redistribution, RestartMode, RouteSource, Statement,
 };
 
 /// The whole tree, checked.

@@ -31,6 +31,7 @@ pub mod ipv6;
 pub mod liveness;
 pub mod membership;
 pub mod ndp;
+pub mod ospf;
 pub mod packet;
 pub mod presence;
 pub mod probe;

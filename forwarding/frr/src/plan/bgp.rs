@@ -1,16 +1,16 @@
 //! Generates the bgpd configuration and the bfdd configuration that it needs.
 
-use config::valid::{Bgp, BgpNeighbor, RestartMode, RouteSource};
+use config::valid::{Bgp, BgpNeighbor, RestartMode};
 
 use super::route_map::{OWN, RouteMap};
-use super::{Setting, Stanza};
+use super::{Setting, Stanza, source_name};
 
 const RESTART: &str = "bgp graceful-restart";
 
 pub(super) fn text(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
     let own = format!("bgp as-path access-list {OWN} seq 5 permit ^$");
     let (mut text, mut router) = (vec![Stanza::line(own)], general(setting, bgp));
-    let mut families = [family(bgp, false), family(bgp, true)];
+    let mut families = [family(bgp, false, &mut text), family(bgp, true, &mut text)];
     for neighbor in setting.neighbors() {
         router.extend(session(bgp, neighbor));
         let (address, [v4, v6]) = (neighbor.address, &mut families);
@@ -20,15 +20,17 @@ pub(super) fn text(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
             ("in", RouteMap::inbound(bgp, neighbor)),
             ("out", RouteMap::outbound(setting, bgp, neighbor)),
         ] {
-            let name = map.name(way);
-            text.extend(map.text(&name).into_iter().map(Stanza::lingering));
+            let name = map.define(way, &mut text);
             family.push(line(format!("route-map {name} {way}")).replaceable());
         }
-        let most = neighbor.maximum_prefixes;
-        family.extend(most.map(|most| line(format!("maximum-prefix {most}"))));
-        // Neighbours inside need no route to the provider's subnet then.
-        let is_internal = neighbor.remote_as == bgp.local_as;
-        family.extend(is_internal.then(|| line("next-hop-self".to_owned())));
+        family.extend(
+            prefix_limit(neighbor).map(|limit| line("maximum-prefix".to_owned()).valued(&limit)),
+        );
+        family.extend(
+            neighbor
+                .next_hop_self
+                .then(|| line("next-hop-self".to_owned())),
+        );
         family.push(line("activate".to_owned()));
     }
     for (name, inner) in ["ipv4", "ipv6"].into_iter().zip(families) {
@@ -99,9 +101,16 @@ fn offer(bgp: &Bgp) -> impl Iterator<Item = Stanza> {
 fn session(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = Stanza> {
     let (address, is_external) = (neighbor.address, neighbor.remote_as != bgp.local_as);
     let hops = neighbor.multihop_ttl.filter(|_| is_external);
+    let has_timers =
+        (neighbor.keepalive_s, neighbor.hold_time_s) != (bgp.hold_time_s / 3, bgp.hold_time_s);
     let words = [
         Some(format!("remote-as {}", neighbor.remote_as)),
-        Some(format!("timers connect {}", bgp.connect_retry_s)),
+        Some(format!("timers connect {}", neighbor.connect_retry_s)),
+        has_timers.then(|| format!("timers {} {}", neighbor.keepalive_s, neighbor.hold_time_s)),
+        neighbor.is_passive.then(|| "passive".to_owned()),
+        neighbor
+            .local_address
+            .map(|it| format!("update-source {it}")),
         neighbor
             .password
             .as_ref()
@@ -115,21 +124,33 @@ fn session(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = Stanza> {
     words.map(move |words| Stanza::line(format!("neighbor {address} {words}")))
 }
 
-fn family(bgp: &Bgp, is_v6: bool) -> Vec<Stanza> {
+fn prefix_limit(neighbor: &BgpNeighbor) -> Option<String> {
+    let limit = format!(
+        "{} {}",
+        neighbor.maximum_prefixes?, neighbor.prefixes_warning_percent
+    );
+    Some(match neighbor.prefixes_restart_min {
+        Some(minutes) => format!("{limit} restart {minutes}"),
+        None => limit,
+    })
+}
+
+/// The lines of an address family. Their route-maps are appended to `maps`.
+fn family(bgp: &Bgp, is_v6: bool, maps: &mut Vec<Stanza>) -> Vec<Stanza> {
     let networks = bgp
         .networks
         .iter()
         .filter(|it| it.addr().is_ipv6() == is_v6);
-    let sources = bgp.redistribute.iter().filter_map(|source| match source {
-        RouteSource::Connected => Some("connected"),
-        RouteSource::Static => Some("static"),
-        RouteSource::Ospf => Some(if is_v6 { "ospf6" } else { "ospf" }),
-        RouteSource::Bgp => None,
+    let sources = bgp.redistribute.iter().map(|it| {
+        let source = source_name(it.source, is_v6);
+        // Even without a policy, because bgpd keeps the old route-map when a command names none.
+        let map = RouteMap::filter(it.policy.as_deref(), is_v6, bgp.local_as).define(source, maps);
+        Stanza::line(format!("redistribute {source}")).valued(&format!("route-map {map}"))
     });
     let own = networks
-        .map(|it| format!("network {it}"))
-        .chain(sources.map(|it| format!("redistribute {it}")));
+        .map(|it| Stanza::line(format!("network {it}")))
+        .chain(sources);
     let paths = ["", "ibgp "].map(|kind| format!("maximum-paths {kind}{}", bgp.maximum_paths));
     let paths = paths.map(|line| Stanza::line(line).replaceable());
-    own.map(Stanza::line).chain(paths).collect()
+    own.chain(paths).collect()
 }

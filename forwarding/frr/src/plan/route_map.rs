@@ -1,7 +1,7 @@
-//! Translates policies into prefix-lists and one route-map per neighbour and direction.
+//! Translates policies into route-maps and the lists that they match.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use config::valid::{Attributes, Bgp, BgpNeighbor, Permission, Statement};
 
@@ -10,8 +10,9 @@ use super::{Setting, Stanza, ip};
 /// The list of AS paths that have passed no other autonomous system.
 pub(super) const OWN: &str = "own";
 
-/// What becomes of routes from or to one neighbour.
+/// A policy applied to one neighbour or route source.
 pub(super) struct RouteMap<'a> {
+    /// Unspecified for a route source, where only its family matters.
     neighbor: IpAddr,
     local_as: u32,
     policy: Option<&'a [Statement]>,
@@ -23,6 +24,29 @@ pub(super) struct RouteMap<'a> {
 }
 
 impl<'a> RouteMap<'a> {
+    /// A route-map for redistributed or installed routes.
+    pub(super) fn filter(policy: Option<&'a [Statement]>, is_v6: bool, local_as: u32) -> Self {
+        Self {
+            neighbor: if is_v6 {
+                Ipv6Addr::UNSPECIFIED.into()
+            } else {
+                Ipv4Addr::UNSPECIFIED.into()
+            },
+            local_as,
+            policy,
+            otherwise: None,
+            by_role: Attributes::default(),
+            next_hop: None,
+        }
+    }
+
+    /// Appends its definition to `text`, and returns its name.
+    pub(super) fn define(&self, purpose: &str, text: &mut Vec<Stanza>) -> String {
+        let name = self.name(purpose);
+        text.extend(self.text(&name).into_iter().map(Stanza::lingering));
+        name
+    }
+
     pub(super) fn inbound(bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
         Self {
             neighbor: neighbor.address,
@@ -53,12 +77,12 @@ impl<'a> RouteMap<'a> {
 
     /// Another one for every other content. So no route-map is ever changed: a neighbour is given its successor when that is
     /// whole, and no route passes one that is half made.
-    pub(super) fn name(&self, way: &str) -> String {
+    fn name(&self, way: &str) -> String {
         let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(self.text(""));
         format!("{way}-{}-{:08x}", self.neighbor, content >> 32)
     }
 
-    pub(super) fn text(&self, name: &str) -> Vec<Stanza> {
+    fn text(&self, name: &str) -> Vec<Stanza> {
         let Some(policy) = self.policy else {
             let all = self.entry(
                 &format!("{name} permit 1"),
@@ -97,20 +121,44 @@ impl<'a> RouteMap<'a> {
         }
         let condition =
             (!text.is_empty()).then(|| format!("match {ip} address prefix-list {list}"));
+        let mut clauses = Vec::from_iter(condition);
+        for (kind, command, values) in [
+            (
+                "community",
+                "community-list standard",
+                &statement.communities,
+            ),
+            ("as-path", "as-path access-list", &statement.as_paths),
+        ] {
+            text.extend(values.iter().zip(1_u32..).map(|(value, number)| {
+                Stanza::line(format!("bgp {command} {list} seq {number} permit {value}"))
+            }));
+            clauses.extend((!values.is_empty()).then(|| format!("match {kind} {list}")));
+        }
+        if !statement.added_communities.is_empty() {
+            clauses.push(format!(
+                "set community {} additive",
+                statement.added_communities.join(" ")
+            ));
+        }
         let head = match statement.permission {
             Permission::Allow => format!("{name} permit {}", statement.sequence),
             Permission::Deny => format!("{name} deny {}", statement.sequence),
         };
-        text.push(self.entry(&head, condition, statement.set));
+        text.push(self.entry(&head, clauses, statement.set));
         text
     }
 
-    fn entry(&self, head: &str, condition: Option<String>, set: Attributes) -> Stanza {
+    fn entry(
+        &self,
+        head: &str,
+        clauses: impl IntoIterator<Item = String>,
+        set: Attributes,
+    ) -> Stanza {
         let preference = self.by_role.local_preference.or(set.local_preference);
         let prepended =
             format!(" {}", self.local_as).repeat((set.prepend + self.by_role.prepend).into());
         let inner = [
-            condition,
             preference.map(|value| format!("set local-preference {value}")),
             self.by_role
                 .med
@@ -122,7 +170,10 @@ impl<'a> RouteMap<'a> {
                 IpAddr::V6(ip) => format!("set ipv6 next-hop global {ip}"),
             }),
         ];
-        let inner = inner.into_iter().flatten().map(Stanza::line);
+        let inner = clauses
+            .into_iter()
+            .chain(inner.into_iter().flatten())
+            .map(Stanza::line);
         Stanza::block(format!("route-map {head}"), inner)
     }
 }

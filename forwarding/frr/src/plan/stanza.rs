@@ -1,6 +1,6 @@
 //! FRR's command language: lines, some of which lead into a block.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// A line, with what stands in its block if it has one.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
@@ -79,6 +79,18 @@ pub(crate) fn changes(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
     let [first, last] = [Leaving::First, Leaving::Last].map(|when| taken_back(old, new, when));
     let again = said(new, |it| it.leaving != Leaving::WithDaemon);
     (initial(old) == initial(new)).then(|| [first, again, last].concat())
+}
+
+/// Like [`changes`], but omits the top-level stanzas that both have.
+pub(crate) fn difference(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
+    let only = |text: &[Stanza], other: &[Stanza]| -> Vec<Stanza> {
+        let other: HashSet<_> = other.iter().collect();
+        text.iter()
+            .filter(|it| !other.contains(it))
+            .cloned()
+            .collect()
+    };
+    changes(&only(old, new), &only(new, old))
 }
 
 fn said(text: &[Stanza], is_said: fn(&Stanza) -> bool) -> Vec<String> {

@@ -131,7 +131,7 @@ fn each_leaf_makes_a_line_that_is_not_there_without_it() {
         ("N multihop-ttl 6", "neighbor 203.0.113.10 ebgp-multihop 6"),
         (
             "N maximum-prefixes 99",
-            "neighbor 203.0.113.10 maximum-prefix 99",
+            "neighbor 203.0.113.10 maximum-prefix 99 75",
         ),
         ("N bfd interval 70", "transmit-interval 70"),
         ("N bfd multiplier 9", "detect-multiplier 9"),
@@ -159,6 +159,31 @@ fn each_leaf_makes_a_line_that_is_not_there_without_it() {
             "{typed}: {:#?}",
             told(typed)
         );
+    }
+}
+
+#[test]
+fn a_neighbour_overrides_the_defaults_of_the_protocol() {
+    for (typed, words) in [
+        ("N timers hold-time 9", "timers 3 9"),
+        (
+            "B timers keepalive-interval 5\nN timers hold-time 60",
+            "timers 5 60",
+        ),
+        (
+            "B timers connect-retry 9\nN timers connect-retry 7",
+            "timers connect 7",
+        ),
+        ("N next-hop-self true", "next-hop-self"),
+        ("N transport passive-mode true", "passive"),
+        (
+            "N maximum-prefixes 9\nN maximum-prefixes-warning 50\nN maximum-prefixes-restart 3",
+            "maximum-prefix 9 50 restart 3",
+        ),
+    ] {
+        let has =
+            |more| lines(&bgp(more, false)).contains(&format!("neighbor 203.0.113.10 {words}"));
+        assert!(has(typed) && !has(""), "{typed}");
     }
 }
 

@@ -50,11 +50,58 @@ pub static CONNECT_RETRY: Leaf = Leaf::new(
 .unit("s")
 .disturbs(Disturbs::Flow);
 
-/// How patient BGP is.
+/// RFC 4271 §10.
+pub static KEEPALIVE_INTERVAL: Leaf = Leaf::new(
+    "keepalive-interval",
+    Kind::number(1, 21_845),
+    "Time between keepalives. A third of the hold-time is the default and the maximum.",
+)
+.unit("s")
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// Overrides [`HOLD_TIME`].
+pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::new(
+    "hold-time",
+    Kind::number(3, 65_535),
+    "The hold time offered to this neighbor.",
+)
+.unit("s")
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// Overrides [`CONNECT_RETRY`].
+pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::new(
+    "connect-retry",
+    Kind::number(1, 65_535),
+    "Time between attempts to connect to this neighbor.",
+)
+.unit("s")
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// One neighbour's timers.
+pub static NEIGHBOR_TIMERS: Branch = Branch {
+    name: "timers",
+    keys: &[],
+    items: &[
+        Item::Leaf(&NEIGHBOR_HOLD_TIME),
+        Item::Leaf(&KEEPALIVE_INTERVAL),
+        Item::Leaf(&NEIGHBOR_CONNECT_RETRY),
+    ],
+    since: ClusterVersion::V16,
+    help: "Overrides the protocol's timers, from the next session on.",
+};
+
+/// The default timers.
 pub static TIMERS: Branch = Branch {
     name: "timers",
     keys: &[],
-    items: &[Item::Leaf(&HOLD_TIME), Item::Leaf(&CONNECT_RETRY)],
+    items: &[
+        Item::Leaf(&HOLD_TIME),
+        Item::Leaf(&KEEPALIVE_INTERVAL),
+        Item::Leaf(&CONNECT_RETRY),
+    ],
     since: ClusterVersion::V13,
     help: "Timers of all neighbors.",
 };
@@ -163,6 +210,60 @@ pub static MAXIMUM_PREFIXES: Leaf = Leaf::new(
 )
 .disturbs(Disturbs::Flow);
 
+/// The warning threshold of the prefix limit.
+pub static PREFIXES_WARNING: Leaf = Leaf::new(
+    "maximum-prefixes-warning",
+    Kind::number(1, 100),
+    "Logs a warning at this share of maximum-prefixes.",
+)
+.default("75")
+.unit("%")
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// Recovery from the prefix limit.
+pub static PREFIXES_RESTART: Leaf = Leaf::new("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+
+/// RFC 4271 §5.1.3.
+pub static NEXT_HOP_SELF: Leaf = Leaf::new("next-hop-self", Kind::Flag, "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+
+/// RFC 4271 §8.1.1.
+pub static PASSIVE_MODE: Leaf = Leaf::new(
+    "passive-mode",
+    Kind::Flag,
+    "Waits for the neighbor to connect.",
+)
+.default("false")
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// The loopback that a session uses.
+pub static ROUTING_INTERFACE: Leaf = Leaf::new(
+    "routing-interface",
+    Kind::Name,
+    "The interface of the routing instance whose address is used.",
+)
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// The source of a session.
+pub static LOCAL_ADDRESS: Branch = Branch {
+    name: "local-address",
+    keys: &[],
+    items: &[Item::Leaf(&ROUTING_INTERFACE)],
+    since: ClusterVersion::V16,
+    help: "The local end of the session; by default the address of the interface towards the neighbor.",
+};
+
+/// TCP settings.
+pub static TRANSPORT: Branch = Branch {
+    name: "transport",
+    keys: &[],
+    items: &[Item::Leaf(&PASSIVE_MODE), Item::Branch(&LOCAL_ADDRESS)],
+    since: ClusterVersion::V16,
+    help: "The TCP connection of the session.",
+};
+
 /// What is taken.
 pub static INBOUND_POLICY: Leaf = Leaf::new(
     "inbound-policy",
@@ -207,8 +308,13 @@ pub static NEIGHBOR: Branch = Branch {
         Item::Leaf(&PASSWORD),
         Item::Leaf(&MULTIHOP),
         Item::Leaf(&MAXIMUM_PREFIXES),
+        Item::Leaf(&PREFIXES_WARNING),
+        Item::Leaf(&PREFIXES_RESTART),
+        Item::Leaf(&NEXT_HOP_SELF),
         Item::Leaf(&INBOUND_POLICY),
         Item::Leaf(&OUTBOUND_POLICY),
+        Item::Branch(&NEIGHBOR_TIMERS),
+        Item::Branch(&TRANSPORT),
         Item::Branch(&BFD),
     ],
     since: ClusterVersion::V13,

@@ -5,8 +5,8 @@ use types::ClusterVersion;
 use super::router::HOP_INTERFACE;
 use super::routing::{HOP_INTERFACE_NODE, REDISTRIBUTE};
 use super::{Branch, Disturbs, Item, Kind, Leaf};
-use crate::keyword::words;
-use crate::valid::{NetworkType, OspfVersion};
+use crate::keyword::{OspfAuthenticationType, words};
+use crate::valid::{NetworkType, OspfVersion, RestartMode};
 
 /// Key of an instance.
 pub static VERSION: Leaf = Leaf::new(
@@ -89,6 +89,75 @@ pub static PASSIVE: Leaf = Leaf::new(
 .default("false")
 .disturbs(Disturbs::Flow);
 
+/// RFC 2328 appendix D.
+pub static AUTHENTICATION_TYPE: Leaf = Leaf::new("authentication-type", Kind::Choice(words::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+
+/// RFC 2328 §D.2.
+pub static PASSWORD: Leaf = Leaf::new(
+    "auth-password",
+    Kind::Password,
+    "The password of simple authentication, up to 8 characters.",
+)
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// RFC 2328 §D.3.
+pub static KEY_ID: Leaf = Leaf::new(
+    "id",
+    Kind::number(1, 255),
+    "The key ID; the same on all routers on the link.",
+)
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// RFC 2328 §D.3.
+pub static KEY_VALUE: Leaf =
+    Leaf::new("secret", Kind::Password, "The secret, up to 16 characters.")
+        .required()
+        .since(ClusterVersion::V16)
+        .disturbs(Disturbs::Flow);
+
+/// An MD5 key.
+pub static MESSAGE_DIGEST_KEY: Branch = Branch {
+    name: "message-digest-key",
+    keys: &[&KEY_ID],
+    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&KEY_VALUE)],
+    since: ClusterVersion::V16,
+    help: "An MD5 key. All keys are accepted, and the one with the highest ID signs.",
+};
+
+/// RFC 3623 §B.
+pub static RESTART_MODE: Leaf = Leaf::new("mode", Kind::Choice(words::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+
+/// RFC 3623 §B.1.
+pub static RESTART_TIME: Leaf = Leaf::new(
+    "restart-time",
+    Kind::number(10, 1_800),
+    "The grace period that neighbors are asked for.",
+)
+.default("100")
+.unit("s")
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// Graceful restart.
+pub static GRACEFUL_RESTART: Branch = Branch {
+    name: "graceful-restart",
+    keys: &[],
+    items: &[Item::Leaf(&RESTART_MODE), Item::Leaf(&RESTART_TIME)],
+    since: ClusterVersion::V16,
+    help: "Keeps forwarding while OSPF restarts (RFC 3623, RFC 5187). Restarting OSPFv3 needs FRR 9 or later.",
+};
+
+/// A filter between OSPF and the FIB.
+pub static INBOUND_POLICY: Leaf = Leaf::new(
+    "inbound-policy",
+    Kind::Reference("policy"),
+    "Selects the OSPF routes that this router installs. All LSAs are still flooded.",
+)
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
 /// An interface that OSPF knows.
 pub static INTERFACE: Branch = Branch {
     name: "interface",
@@ -101,6 +170,9 @@ pub static INTERFACE: Branch = Branch {
         Item::Leaf(&PRIORITY),
         Item::Leaf(&NETWORK_TYPE),
         Item::Leaf(&PASSIVE),
+        Item::Leaf(&AUTHENTICATION_TYPE),
+        Item::Leaf(&PASSWORD),
+        Item::Branch(&MESSAGE_DIGEST_KEY),
     ],
     since: ClusterVersion::V13,
     help: "A network-interface in the area; of a shared one, name either half.",
@@ -122,6 +194,8 @@ pub static OSPF: Branch = Branch {
     items: &[
         Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&ADVERTISE_DEFAULT),
+        Item::Leaf(&INBOUND_POLICY),
+        Item::Branch(&GRACEFUL_RESTART),
         Item::Branch(&REDISTRIBUTE),
         Item::Branch(&AREA),
     ],

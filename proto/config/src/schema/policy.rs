@@ -1,4 +1,4 @@
-//! `authority router routing policy`: BGP route filters and attributes.
+//! `authority router routing policy`: route filters and attributes.
 
 use types::ClusterVersion;
 
@@ -64,6 +64,22 @@ pub static PREPEND: Leaf = Leaf::new(
 )
 .disturbs(Disturbs::Flow);
 
+/// RFC 1997.
+pub static MATCH_COMMUNITY: Leaf = Leaf::new("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").list().since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+
+/// A condition on `AS_PATH`.
+pub static MATCH_AS_PATH: Leaf = Leaf::new("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").list().since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+
+/// RFC 1997.
+pub static ADD_COMMUNITY: Leaf = Leaf::new(
+    "community",
+    Kind::Text,
+    "Communities that are added to those of the route.",
+)
+.list()
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
 /// What a statement changes.
 pub static SET: Branch = Branch {
     name: "set",
@@ -72,6 +88,7 @@ pub static SET: Branch = Branch {
         Item::Leaf(&LOCAL_PREFERENCE),
         Item::Leaf(&MED),
         Item::Leaf(&PREPEND),
+        Item::Leaf(&ADD_COMMUNITY),
     ],
     since: ClusterVersion::V13,
     help: "Attributes that the routes get.",
@@ -84,6 +101,8 @@ pub static STATEMENT: Branch = Branch {
     items: &[
         Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&ACTION),
+        Item::Leaf(&MATCH_COMMUNITY),
+        Item::Leaf(&MATCH_AS_PATH),
         Item::Branch(&MATCH),
         Item::Branch(&SET),
     ],
@@ -97,5 +116,5 @@ pub static POLICY: Branch = Branch {
     keys: &[&NAME],
     items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&STATEMENT)],
     since: ClusterVersion::V13,
-    help: "Filters routes received from or sent to a BGP neighbor; routes that match no statement are denied.",
+    help: "Filters received, advertised or redistributed routes; routes that match no statement are denied.",
 };

@@ -109,11 +109,45 @@ pub static SOURCE: Leaf = Leaf::new(
 )
 .disturbs(Disturbs::Flow);
 
+/// The address of a loopback.
+pub static LOOPBACK_ADDRESS: Leaf = Leaf::new(
+    "ip-address",
+    Kind::Address,
+    "A host address outside all connected subnets.",
+)
+.required()
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
+/// A loopback.
+pub static LOOPBACK: Branch = Branch {
+    name: "interface",
+    keys: &[&super::authority::NAME],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&LOOPBACK_ADDRESS),
+    ],
+    since: ClusterVersion::V16,
+    help: "A loopback address for BGP sessions, which moves with the routing stack.",
+};
+
+/// A filter for redistribution.
+pub static REDISTRIBUTE_POLICY: Leaf = Leaf::new(
+    "policy",
+    Kind::Reference("policy"),
+    "Selects the routes to announce; by default all.",
+)
+.since(ClusterVersion::V16)
+.disturbs(Disturbs::Flow);
+
 /// Routes from one protocol into another.
 pub static REDISTRIBUTE: Branch = Branch {
     name: "redistribute",
     keys: &[&SOURCE],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&REDISTRIBUTE_POLICY),
+    ],
     since: ClusterVersion::V13,
     help: "Announce the routes of another source.",
 };
@@ -125,6 +159,7 @@ pub static ROUTING: Branch = Branch {
     items: &[
         Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&ROUTER_ID),
+        Item::Branch(&LOOPBACK),
         Item::Branch(&STATIC_ROUTE),
         Item::Branch(&POLICY),
         Item::Branch(&BGP),

@@ -1,6 +1,7 @@
 //! The routing protocols of a router.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
@@ -14,6 +15,8 @@ use super::authority::Permission;
 pub struct Protocols {
     /// What they call this router.
     pub router_id: Ipv4Addr,
+    /// The addresses of the loopback interfaces.
+    pub loopbacks: Vec<IpAddr>,
     /// Who speaks them.
     pub placement: Placement,
     /// How long stale routes are held at most.
@@ -48,6 +51,16 @@ pub enum RouteSource {
     Ospf,
 }
 
+/// Routes of another source that a protocol announces.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Redistribution {
+    /// The source.
+    pub source: RouteSource,
+    /// Selects among its routes; `None` for all.
+    pub policy: Option<Vec<Statement>>,
+}
+
 /// BGP (RFC 4271).
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
@@ -58,8 +71,7 @@ pub struct Bgp {
     pub maximum_paths: u8,
     /// In seconds, from 3.
     pub hold_time_s: u16,
-    /// In seconds.
-    pub connect_retry_s: u16,
+
     /// Which part it takes in graceful restart.
     pub restart: RestartMode,
     /// How long neighbours are to wait for it, in seconds.
@@ -69,7 +81,7 @@ pub struct Bgp {
     /// Prefixes that are announced in any case.
     pub networks: Vec<IpNet>,
     /// Whose routes are announced as well.
-    pub redistribute: Vec<RouteSource>,
+    pub redistribute: Vec<Redistribution>,
     /// What a node that is not active announces everything with.
     pub standby: Attributes,
     /// Those that are shut down as well.
@@ -103,6 +115,22 @@ pub struct BgpNeighbor {
     pub multihop_ttl: Option<u8>,
     /// The session ends beyond this.
     pub maximum_prefixes: Option<u32>,
+    /// The share of that limit at which FRR warns.
+    pub prefixes_warning_percent: u8,
+    /// How long the session stays down after exceeding the limit; `None` until it is cleared.
+    pub prefixes_restart_min: Option<u16>,
+    /// Its own hold time, or the protocol's.
+    pub hold_time_s: u16,
+    /// At most a third of the hold time.
+    pub keepalive_s: u16,
+    /// The time between attempts to connect.
+    pub connect_retry_s: u16,
+    /// Whether this router is the next hop of all advertised routes.
+    pub next_hop_self: bool,
+    /// Whether only the neighbour connects.
+    pub is_passive: bool,
+    /// The loopback address that the session uses.
+    pub local_address: Option<IpAddr>,
     /// Which of its routes are taken; `None` for all.
     pub inbound: Option<Vec<Statement>>,
     /// Which routes it is given; `None` for those of this autonomous system.
@@ -121,6 +149,12 @@ pub struct Statement {
     pub permission: Permission,
     /// Each prefix with the longest length within it that is meant too; none for all routes.
     pub prefixes: Vec<(IpNet, u8)>,
+    /// A route must have one of these communities, if any are listed.
+    pub communities: Vec<String>,
+    /// Its AS path must match one of these expressions, if any are listed.
+    pub as_paths: Vec<String>,
+    /// The communities to add.
+    pub added_communities: Vec<String>,
     /// What they get.
     pub set: Attributes,
 }
@@ -145,8 +179,14 @@ pub struct Ospf {
     pub version: OspfVersion,
     /// A default route is announced.
     pub advertises_default: bool,
+    /// Selects the routes to install; `None` for all.
+    pub inbound: Option<Vec<Statement>>,
+    /// Its role in graceful restart.
+    pub restart: RestartMode,
+    /// The grace period.
+    pub restart_time_s: u16,
     /// Whose routes are announced as well.
-    pub redistribute: Vec<RouteSource>,
+    pub redistribute: Vec<Redistribution>,
     /// Of all nodes, each once.
     pub interfaces: Vec<OspfInterface>,
 }
@@ -161,7 +201,7 @@ pub enum OspfVersion {
 }
 
 /// An interface that OSPF knows (RFC 2328 §9).
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct OspfInterface {
     /// Which.
@@ -178,8 +218,21 @@ pub struct OspfInterface {
     pub priority: u8,
     /// What kind of link it is on.
     pub network_type: NetworkType,
+    /// Always `None` in OSPFv3.
+    pub authentication: OspfAuthentication,
     /// OSPF is not spoken there.
     pub is_passive: bool,
+}
+
+/// OSPFv2 authentication (RFC 2328 appendix D).
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum OspfAuthentication {
+    /// No authentication.
+    None,
+    /// A password of up to 8 bytes.
+    Simple(String),
+    /// At least one key of up to 16 bytes, by ID. The last one signs.
+    Md5(BTreeMap<u8, String>),
 }
 
 /// Kinds of links (RFC 2328 §1.2).

@@ -1,9 +1,11 @@
 //! Validates that routing protocols can reach their neighbors and survive a takeover.
 
+mod loopback;
+mod ospf_options;
+mod route_policy;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-
-use ipnet::IpNet;
 
 use super::view::{Interface, Router};
 use crate::candidate::Block;
@@ -16,10 +18,10 @@ use crate::schema::{Branch, Leaf, bgp, ospf, policy};
 use crate::valid::{OspfVersion, Placement, RestartMode, RouteSource};
 use crate::value::canonical_keys;
 
-/// A router with its routing instance.
+/// A router and the placement of its routing stack.
 struct Rules<'a> {
     router: &'a Router<'a>,
-    routing: &'a Block,
+
     placement: Placement,
 }
 
@@ -30,12 +32,13 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     let placement = router.block.within(&HA).within(&HA_ROUTING).peek(&PREFER);
     let rules = Rules {
         router,
-        routing,
         placement: placement.unwrap_or(Placement::Active),
     };
-    for policy in routing.blocks(&policy::POLICY) {
-        check_policy(policy, findings);
+    for block in routing.blocks(&policy::POLICY) {
+        check_once(block, &policy::STATEMENT, findings);
     }
+    route_policy::check(routing, findings);
+    loopback::check(router, routing, rules.placement, findings);
     let mut protocols = routing.blocks(&bgp::BGP).chain(routing.blocks(&ospf::OSPF));
     if protocols.next().is_some() && routing.words(&ROUTER_ID).next().is_none() {
         findings.error(routing.missing(&ROUTER_ID));
@@ -76,11 +79,13 @@ impl Rules<'_> {
     }
 
     fn check_neighbor(&self, neighbor: &Block, findings: &mut Findings) {
-        for leaf in [&bgp::INBOUND_POLICY, &bgp::OUTBOUND_POLICY] {
-            let known = || self.routing.blocks(&policy::POLICY).map(Block::key);
-            let mut named = neighbor.words(leaf);
-            if named.any(|name| !known().any(|known| known == name.text)) {
-                findings.error_with(|| neighbor.unknown(leaf, "policy", known()));
+        for leaf in [&bgp::PREFIXES_WARNING, &bgp::PREFIXES_RESTART] {
+            if neighbor.has(leaf) && !neighbor.has(&bgp::MAXIMUM_PREFIXES) {
+                findings.warning(neighbor.blame(
+                    leaf,
+                    "it has no effect without a limit",
+                    "add maximum-prefixes",
+                ));
             }
         }
         let Some(address) = neighbor.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS) else {
@@ -121,11 +126,14 @@ impl Rules<'_> {
 
     fn check_ospf(&self, block: &Block, findings: &mut Findings) {
         check_sources(block, RouteSource::Ospf, findings);
+        ospf_options::check_restart(self.router.block, block, findings);
         let is_v6 = block.peek(&ospf::VERSION) == Some(OspfVersion::V3);
         let mut seen = BTreeSet::new();
         for area in block.blocks(&ospf::AREA) {
             check_dotted(area, &ospf::AREA_ID, findings);
             for entry in area.blocks(&ospf::INTERFACE) {
+                check_once(entry, &ospf::MESSAGE_DIGEST_KEY, findings);
+                ospf_options::check_authentication(entry, is_v6, findings);
                 match self
                     .router
                     .named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)
@@ -205,25 +213,6 @@ impl Rules<'_> {
                     group.key()
                 ),
                 "put that group first, or set ha routing prefer both",
-            ));
-        }
-    }
-}
-
-fn check_policy(block: &Block, findings: &mut Findings) {
-    check_once(block, &policy::STATEMENT, findings);
-    let statements = block.blocks(&policy::STATEMENT);
-    for matched in statements.flat_map(|statement| statement.blocks(&policy::MATCH)) {
-        let prefix: Option<IpNet> = matched.peek(&policy::PREFIX);
-        let Some((prefix, up_to)) = prefix.zip(matched.peek(&policy::UP_TO)) else {
-            continue;
-        };
-        let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
-        if !(least..=most).contains(&up_to) {
-            findings.error(matched.blame(
-                &policy::UP_TO,
-                format!("no prefix within {prefix} has this length"),
-                format!("type a number from {least} to {most}"),
             ));
         }
     }

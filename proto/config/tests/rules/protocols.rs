@@ -170,3 +170,68 @@ fn a_recursive_gateway_may_be_anywhere_and_a_tracked_one_has_to_be_asked() {
         .validate()
         .unwrap();
 }
+
+#[test]
+fn communities_and_as_paths_are_limited_to_what_frr_accepts() {
+    for (leaf, good, bad) in [
+        (
+            "match-as-path",
+            ["^$", "^(64510_)+[0-9]*$", "_(1|2)_.?"],
+            ["\"1 | 2\"", "[_]", "a"],
+        ),
+        (
+            "match-community",
+            ["65535:0", "no-export", "0:1"],
+            ["65536:1", "+1:1", "\"1:1 exit\""],
+        ),
+    ] {
+        let path = format!("{I} policy p statement 1 {leaf}");
+        for (good, bad) in good.into_iter().zip(bad) {
+            speaking().with(&format!("R{path} {good}")).is_good();
+            speaking()
+                .with(&format!("R{path} {bad}"))
+                .fails(&[(&path, "it is not a")]);
+        }
+    }
+}
+
+#[test]
+fn loopbacks_filters_and_secrets_must_fit_their_use() {
+    let site = || {
+        speaking()
+            .with(&format!("R{I} interface six ip-address 2001:db8:9::1"))
+            .with(&format!("R{I} policy p statement 1 match-community 1:1"))
+    };
+    let source =
+        "routing-protocol bgp neighbor 203.0.113.10 transport local-address routing-interface";
+    let kind = format!("{WAN} authentication-type");
+    for (path, value, reason) in [
+        (
+            "interface lo ip-address",
+            "203.0.113.77",
+            "connected subnet",
+        ),
+        ("interface lo ip-address", "127.0.0.1", "not a routable"),
+        (source, "six", "other IP version"),
+        (source, "absent", "no routing interface"),
+        (
+            "ospf ospfv2 redistribute static policy",
+            "p",
+            "does not apply",
+        ),
+        ("ospf ospfv2 inbound-policy", "absent", "no policy"),
+        (&kind, "md5", "no key"),
+        (&kind, "simple", "no password"),
+    ] {
+        each_fails(site, &[(&format!("{path} {value}"), path, reason)]);
+    }
+    let password = format!("{WAN} auth-password");
+    each_fails(
+        site,
+        &[(&format!("{password} short"), &kind, "would not be used")],
+    );
+    each_fails(
+        || site().with(&format!("R{I} {kind} simple")),
+        &[(&format!("{password} 123456789"), &password, "more than 8")],
+    );
+}

@@ -19,6 +19,10 @@ pub fn run(data: &[u8]) {
         .unwrap_or_default();
     let mut frame = data.to_vec();
     let _verdict = parse(&frame);
+    if let Some((packet, trailer)) = wire::ospf::split(&frame) {
+        assert_eq!(packet.len() + trailer.len(), frame.len());
+        assert!(!wire::ospf::is_one_way_hello(&frame) || matches!(packet.len(), 36 | 44));
+    }
     if let Some((src, message)) = wire::liveness::parse(&frame) {
         let mut again = Vec::new();
         wire::liveness::write(&mut again, MacAddr::BROADCAST, src, message);

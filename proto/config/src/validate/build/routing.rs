@@ -7,15 +7,17 @@ use ipnet::IpNet;
 use super::authority::each;
 use super::router::reference;
 use crate::candidate::Block;
+use crate::keyword::OspfAuthenticationType;
 use crate::problem::Problem;
 use crate::schema::router::HOP_INTERFACE;
 use crate::schema::routing::{
-    HA, HA_ROUTING, HOLD_FIB_TIME, HOP_INTERFACE_NODE, PREFER, REDISTRIBUTE, ROUTER_ID, ROUTING,
-    SOURCE,
+    HA, HA_ROUTING, HOLD_FIB_TIME, HOP_INTERFACE_NODE, LOOPBACK, LOOPBACK_ADDRESS, PREFER,
+    REDISTRIBUTE, REDISTRIBUTE_POLICY, ROUTER_ID, ROUTING, SOURCE,
 };
 use crate::schema::{Leaf, bgp, ospf, policy};
 use crate::valid::{
-    Attributes, Bgp, BgpNeighbor, Ospf, OspfInterface, Protocols, RouteSource, Statement,
+    Attributes, Bgp, BgpNeighbor, Ospf, OspfAuthentication, OspfInterface, Protocols,
+    Redistribution, Statement,
 };
 use crate::validate::view::Router;
 
@@ -34,6 +36,7 @@ pub(super) fn protocols(router: &Router<'_>) -> Result<Option<Protocols>, Proble
     let bgp = routing.block(&bgp::BGP).map(|block| bgp(routing, block));
     Ok(Some(Protocols {
         router_id: routing.get(&ROUTER_ID)?,
+        loopbacks: each(routing.blocks(&LOOPBACK), |it| it.get(&LOOPBACK_ADDRESS))?,
         placement: ha.get(&PREFER)?,
         hold_fib_time: Duration::from_secs(ha.get(&HOLD_FIB_TIME)?),
         pim: super::multicast::pim(router, routing)?,
@@ -51,24 +54,50 @@ fn bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
         local_as: block.get(&bgp::LOCAL_AS)?,
         maximum_paths: block.get(&bgp::MAXIMUM_PATHS)?,
         hold_time_s: timers.get(&bgp::HOLD_TIME)?,
-        connect_retry_s: timers.get(&bgp::CONNECT_RETRY)?,
+
         restart: restart.get(&bgp::RESTART_MODE)?,
         restart_time_s: restart.get(&bgp::RESTART_TIME)?,
         stale_routes_time_s: restart.get(&bgp::STALE_ROUTES_TIME)?,
         networks: each(block.blocks(&bgp::NETWORK), |it| it.get(&policy::PREFIX))?,
-        redistribute: redistributed(block)?,
+        redistribute: redistributed(routing, block)?,
         standby: attributes(block.within(&bgp::STANDBY))?,
-        neighbors: each(block.blocks(&bgp::NEIGHBOR), |it| neighbor(routing, it))?,
+        neighbors: each(block.blocks(&bgp::NEIGHBOR), |it| {
+            neighbor(routing, block, it)
+        })?,
     })
 }
 
-fn neighbor(routing: &Block, block: &Block) -> Result<BgpNeighbor, Problem> {
-    let named = |leaf: &'static Leaf| -> Result<_, Problem> {
-        let name: Option<String> = block.find(leaf)?;
-        let mut policies = routing.blocks(&policy::POLICY);
-        let found = policies.find(|policy| Some(policy.key()) == name.as_deref());
-        found.map(statements).transpose()
-    };
+fn named_policy(
+    routing: &Block,
+    block: &Block,
+    leaf: &'static Leaf,
+) -> Result<Option<Vec<Statement>>, Problem> {
+    let name: Option<String> = block.find(leaf)?;
+    let mut policies = routing.blocks(&policy::POLICY);
+    let found = policies.find(|policy| Some(policy.key()) == name.as_deref());
+    found.map(statements).transpose()
+}
+
+fn neighbor(routing: &Block, protocol: &Block, block: &Block) -> Result<BgpNeighbor, Problem> {
+    let (timers, defaults) = (
+        block.within(&bgp::NEIGHBOR_TIMERS),
+        protocol.within(&bgp::TIMERS),
+    );
+    let hold_time_s: u16 = timers
+        .find(&bgp::NEIGHBOR_HOLD_TIME)?
+        .unwrap_or(defaults.get(&bgp::HOLD_TIME)?);
+    let keepalive_s: Option<u16> = timers
+        .find(&bgp::KEEPALIVE_INTERVAL)?
+        .or(defaults.find(&bgp::KEEPALIVE_INTERVAL)?);
+    let is_internal =
+        block.get::<u32>(&bgp::NEIGHBOR_AS)? == protocol.get::<u32>(&bgp::LOCAL_AS)?;
+    let transport = block.within(&bgp::TRANSPORT);
+    let source: Option<String> = transport
+        .within(&bgp::LOCAL_ADDRESS)
+        .find(&bgp::ROUTING_INTERFACE)?;
+    let loopback = routing
+        .blocks(&LOOPBACK)
+        .find(|it| Some(it.key()) == source.as_deref());
     let bfd = |bfd: &Block| -> Result<_, Problem> {
         let interval = Duration::from_millis(bfd.get(&bgp::BFD_INTERVAL)?);
         Ok((interval, bfd.get(&bgp::BFD_MULTIPLIER)?))
@@ -80,8 +109,18 @@ fn neighbor(routing: &Block, block: &Block) -> Result<BgpNeighbor, Problem> {
         password: block.find(&bgp::PASSWORD)?,
         multihop_ttl: block.find(&bgp::MULTIHOP)?,
         maximum_prefixes: block.find(&bgp::MAXIMUM_PREFIXES)?,
-        inbound: named(&bgp::INBOUND_POLICY)?,
-        outbound: named(&bgp::OUTBOUND_POLICY)?,
+        prefixes_warning_percent: block.get(&bgp::PREFIXES_WARNING)?,
+        prefixes_restart_min: block.find(&bgp::PREFIXES_RESTART)?,
+        hold_time_s,
+        keepalive_s: keepalive_s.unwrap_or(u16::MAX).min(hold_time_s / 3),
+        connect_retry_s: timers
+            .find(&bgp::NEIGHBOR_CONNECT_RETRY)?
+            .unwrap_or(defaults.get(&bgp::CONNECT_RETRY)?),
+        next_hop_self: block.find(&bgp::NEXT_HOP_SELF)?.unwrap_or(is_internal),
+        is_passive: transport.get(&bgp::PASSIVE_MODE)?,
+        local_address: loopback.map(|it| it.get(&LOOPBACK_ADDRESS)).transpose()?,
+        inbound: named_policy(routing, block, &bgp::INBOUND_POLICY)?,
+        outbound: named_policy(routing, block, &bgp::OUTBOUND_POLICY)?,
         bfd: block.block(&bgp::BFD).map(bfd).transpose()?,
     })
 }
@@ -99,6 +138,9 @@ fn statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
             sequence: block.get(&policy::SEQUENCE)?,
             permission: block.get(&policy::ACTION)?,
             prefixes: each(block.blocks(&policy::MATCH), matched)?,
+            communities: block.all(&policy::MATCH_COMMUNITY)?,
+            as_paths: block.all(&policy::MATCH_AS_PATH)?,
+            added_communities: block.within(&policy::SET).all(&policy::ADD_COMMUNITY)?,
             set: attributes(block.within(&policy::SET))?,
         })
     })?;
@@ -114,11 +156,36 @@ fn attributes(block: &Block) -> Result<Attributes, Problem> {
     })
 }
 
-fn redistributed(block: &Block) -> Result<Vec<RouteSource>, Problem> {
-    each(block.blocks(&REDISTRIBUTE), |source| source.get(&SOURCE))
+fn redistributed(routing: &Block, block: &Block) -> Result<Vec<Redistribution>, Problem> {
+    each(block.blocks(&REDISTRIBUTE), |entry| {
+        Ok(Redistribution {
+            source: entry.get(&SOURCE)?,
+            policy: named_policy(routing, entry, &REDISTRIBUTE_POLICY)?,
+        })
+    })
+}
+
+fn authentication(interface: &Block) -> Result<OspfAuthentication, Problem> {
+    Ok(match interface.get(&ospf::AUTHENTICATION_TYPE)? {
+        OspfAuthenticationType::None => OspfAuthentication::None,
+        OspfAuthenticationType::Simple => {
+            OspfAuthentication::Simple(interface.get(&ospf::PASSWORD)?)
+        }
+        OspfAuthenticationType::Md5 => {
+            let keys: Vec<(u8, String)> =
+                each(interface.blocks(&ospf::MESSAGE_DIGEST_KEY), |key| {
+                    Ok((key.get(&ospf::KEY_ID)?, key.get(&ospf::KEY_VALUE)?))
+                })?;
+            OspfAuthentication::Md5(keys.into_iter().collect())
+        }
+    })
 }
 
 fn ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
+    let (routing, restart) = (
+        router.block.within(&ROUTING),
+        block.within(&ospf::GRACEFUL_RESTART),
+    );
     let mut interfaces = Vec::new();
     for area in block.blocks(&ospf::AREA) {
         for entry in area.blocks(&ospf::INTERFACE) {
@@ -131,6 +198,7 @@ fn ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
                 dead_interval_s: entry.get(&ospf::DEAD_INTERVAL)?,
                 priority: entry.get(&ospf::PRIORITY)?,
                 network_type: entry.get(&ospf::NETWORK_TYPE)?,
+                authentication: authentication(entry)?,
                 is_passive: entry.get(&ospf::PASSIVE)?,
             });
         }
@@ -138,7 +206,10 @@ fn ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
     Ok(Ospf {
         version: block.get(&ospf::VERSION)?,
         advertises_default: block.get(&ospf::ADVERTISE_DEFAULT)?,
-        redistribute: redistributed(block)?,
+        inbound: named_policy(routing, block, &ospf::INBOUND_POLICY)?,
+        restart: restart.get(&ospf::RESTART_MODE)?,
+        restart_time_s: restart.get(&ospf::RESTART_TIME)?,
+        redistribute: redistributed(routing, block)?,
         interfaces,
     })
 }

@@ -1,0 +1,90 @@
+//! Prevents BGP connection collisions (RFC 4271 §6.8) during a graceful restart.
+//!
+//! With two connections, a neighbour may reach Established on the one that is then closed. It counts that as a second
+//! restart and deletes the stale routes (RFC 4724 §4.2). So only this router connects, unless its attempts keep failing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use types::Instant;
+
+use crate::observation::BgpSession;
+
+/// How long bgpd may be without a connection before the neighbour may connect too.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Decides whose connection attempts to refuse.
+#[derive(Debug, Default)]
+pub struct CollisionGuard {
+    unconnected_since: BTreeMap<IpAddr, Instant>,
+}
+
+impl CollisionGuard {
+    /// Those of the `restarting` neighbours that must not connect now.
+    pub fn refused(
+        &mut self,
+        restarting: impl Iterator<Item = IpAddr>,
+        sessions: &[BgpSession],
+        now: Instant,
+    ) -> BTreeSet<IpAddr> {
+        let before = std::mem::take(&mut self.unconnected_since);
+        restarting
+            .filter(|neighbor| {
+                let Some(session) = sessions.iter().find(|it| it.neighbor == *neighbor) else {
+                    return true;
+                };
+                if session.up_for.is_some() || session.state.starts_with("Open") {
+                    return !session.is_whole();
+                }
+                let since = before.get(neighbor).copied().unwrap_or(now);
+                self.unconnected_since.insert(*neighbor, since);
+                now < since + CONNECT_TIMEOUT
+            })
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_neighbour_may_connect_after_failed_attempts_or_end_of_rib() {
+        let (mut guard, neighbor) = (CollisionGuard::default(), IpAddr::from([203, 0, 113, 10]));
+        assert_eq!(
+            guard
+                .refused([neighbor].into_iter(), &[], Instant::START)
+                .len(),
+            1
+        );
+        for (second, state, has_sent_end_of_rib, is_refused) in [
+            (20, "Connect", false, true),
+            (29, "Active", false, true),
+            (30, "Active", false, false),
+            (31, "OpenSent", false, true),
+            (60, "OpenSent", false, true),
+            (61, "Idle", false, true),
+            (62, "Established", false, true),
+            (63, "Established", true, false),
+        ] {
+            let session = BgpSession {
+                neighbor,
+                remote_as: 64_510,
+                state: state.to_owned(),
+                up_for: (state == "Established").then_some(Duration::ZERO),
+                accepted: 0,
+                sent: 0,
+                helps: true,
+                has_sent_end_of_rib,
+                last_reset: None,
+            };
+            let refused = guard.refused(
+                [neighbor].into_iter(),
+                &[session],
+                Instant::START + Duration::from_secs(second),
+            );
+            assert_eq!(refused.contains(&neighbor), is_refused, "{second}");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Validates loopback interfaces and the BGP sessions that use them.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::bgp;
+use crate::schema::routing::{LOOPBACK, LOOPBACK_ADDRESS};
+use crate::valid::Placement;
+use crate::validate::view::Router;
+
+pub(super) fn check(
+    router: &Router<'_>,
+    routing: &Block,
+    placement: Placement,
+    findings: &mut Findings,
+) {
+    let neighbors = || routing.within(&bgp::BGP).blocks(&bgp::NEIGHBOR);
+    let mut used: BTreeSet<IpAddr> = neighbors()
+        .filter_map(|it| it.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS))
+        .collect();
+    for block in routing.blocks(&LOOPBACK) {
+        let Some(address) = block.peek::<IpAddr>(&LOOPBACK_ADDRESS) else {
+            continue;
+        };
+        let (reason, next_step) = if !is_routable(address) {
+            (
+                "it is not a routable host address",
+                "type a unicast address",
+            )
+        } else if !used.insert(address)
+            || router
+                .interfaces()
+                .any(|it| it.subnet_of(address).is_some())
+        {
+            (
+                "it belongs to a connected subnet, a neighbor or another loopback",
+                "type an unused address",
+            )
+        } else if placement == Placement::Both && router.nodes.len() > 1 {
+            (
+                "both nodes would use it at once",
+                "set ha routing prefer active",
+            )
+        } else {
+            continue;
+        };
+        findings.error(block.blame(&LOOPBACK_ADDRESS, reason, next_step));
+    }
+    for neighbor in neighbors() {
+        check_source(routing, neighbor, findings);
+    }
+}
+
+fn check_source(routing: &Block, neighbor: &Block, findings: &mut Findings) {
+    let local = neighbor.within(&bgp::TRANSPORT).within(&bgp::LOCAL_ADDRESS);
+    let Some(name) = local.peek::<String>(&bgp::ROUTING_INTERFACE) else {
+        return;
+    };
+    let Some(loopback) = routing.blocks(&LOOPBACK).find(|it| it.key() == name) else {
+        return findings.error_with(|| {
+            local.unknown(
+                &bgp::ROUTING_INTERFACE,
+                "routing interface",
+                routing.blocks(&LOOPBACK).map(Block::key),
+            )
+        });
+    };
+    let ends = loopback
+        .peek::<IpAddr>(&LOOPBACK_ADDRESS)
+        .zip(neighbor.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS));
+    if ends.is_some_and(|(ours, theirs)| ours.is_ipv4() != theirs.is_ipv4()) {
+        findings.error(local.blame(
+            &bgp::ROUTING_INTERFACE,
+            "its address is of the other IP version",
+            "name an interface of the neighbor's IP version",
+        ));
+    }
+}
+
+fn is_routable(address: IpAddr) -> bool {
+    let is_link_scope = match address {
+        IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    };
+    !(is_link_scope || address.is_multicast() || address.is_loopback() || address.is_unspecified())
+}

@@ -1,0 +1,68 @@
+//! Validates OSPF authentication and graceful restart.
+
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::keyword::OspfAuthenticationType as Type;
+use crate::schema::ospf;
+use crate::schema::routing::{HA, HA_ROUTING, HOLD_FIB_TIME};
+use crate::valid::RestartMode;
+
+pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mut Findings) {
+    let keys = || interface.blocks(&ospf::MESSAGE_DIGEST_KEY);
+    // FRR would cut longer secrets silently.
+    for (block, leaf, limit) in
+        keys()
+            .map(|key| (key, &ospf::KEY_VALUE, 16))
+            .chain([(interface, &ospf::PASSWORD, 8)])
+    {
+        if block.peek(leaf).is_some_and(|secret: String| {
+            secret.len() > limit && secret != crate::secrets::placeholder(leaf)
+        }) {
+            findings.error(block.blame(
+                leaf,
+                format!("it has more than {limit} characters"),
+                "type a shorter secret",
+            ));
+        }
+    }
+    let (has_password, has_key) = (interface.has(&ospf::PASSWORD), keys().next().is_some());
+    let (reason, next_step) = match interface.peek(&ospf::AUTHENTICATION_TYPE) {
+        Some(Type::Simple | Type::Md5) if is_v6 => {
+            ("OSPFv3 authentication is not supported", "leave it out")
+        }
+        Some(Type::Simple) if !has_password => ("there is no password", "add auth-password"),
+        Some(Type::Md5) if !has_key => ("there is no key", "add message-digest-key"),
+        Some(Type::None) if has_password || has_key => (
+            "the interface has a secret that would not be used",
+            "type simple or md5, or delete the secret",
+        ),
+        Some(_) | None => return,
+    };
+    findings.error(interface.blame(&ospf::AUTHENTICATION_TYPE, reason, next_step));
+}
+
+pub(super) fn check_restart(router: &Block, protocol: &Block, findings: &mut Findings) {
+    let restart = protocol.within(&ospf::GRACEFUL_RESTART);
+    if restart.peek(&ospf::RESTART_MODE) != Some(RestartMode::Enabled) {
+        return;
+    }
+    let period = restart.peek::<u16>(&ospf::RESTART_TIME);
+    let mut interfaces = protocol
+        .blocks(&ospf::AREA)
+        .flat_map(|it| it.blocks(&ospf::INTERFACE));
+    if period >= router.within(&HA).within(&HA_ROUTING).peek(&HOLD_FIB_TIME) {
+        findings.warning(restart.blame(
+            &ospf::RESTART_TIME,
+            "held routes may expire before the restart ends",
+            "make it shorter than ha routing hold-fib-time",
+        ));
+    } else if interfaces
+        .any(|it| it.peek(&ospf::PASSIVE) == Some(false) && period <= it.peek(&ospf::DEAD_INTERVAL))
+    {
+        findings.warning(restart.blame(
+            &ospf::RESTART_TIME,
+            "an adjacency may need a whole dead-interval to return",
+            "type at least twice the dead-interval",
+        ));
+    }
+}

@@ -1,0 +1,161 @@
+//! Validates route policies and the references to them.
+
+use ipnet::IpNet;
+
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::routing::{REDISTRIBUTE, REDISTRIBUTE_POLICY};
+use crate::schema::{Fault, Leaf, bgp, ospf, policy};
+
+const WELL_KNOWN: [&str; 5] = [
+    "no-export",
+    "no-advertise",
+    "local-AS",
+    "blackhole",
+    "graceful-shutdown",
+];
+/// The expressions that every FRR accepts. A refused one would make its statement match nothing, even a `deny`.
+const AS_PATH_SYNTAX: &str = r"^(?:[$^|(]|(?:[0-9._)]|\[\^?(?:[0-9](?:-[0-9])?)+\])[*+?]?)+$";
+/// FRR limits the words of a command.
+const MAX_COMMUNITIES: usize = 32;
+
+pub(super) fn check(routing: &Block, findings: &mut Findings) {
+    for statement in routing
+        .blocks(&policy::POLICY)
+        .flat_map(|it| it.blocks(&policy::STATEMENT))
+    {
+        check_prefixes(statement, findings);
+        let set = statement.within(&policy::SET);
+        check_values(statement, &policy::MATCH_AS_PATH, as_path_fault, findings);
+        check_values(
+            statement,
+            &policy::MATCH_COMMUNITY,
+            community_fault,
+            findings,
+        );
+        check_values(set, &policy::ADD_COMMUNITY, community_fault, findings);
+        if set.words(&policy::ADD_COMMUNITY).count() > MAX_COMMUNITIES {
+            findings.error(set.complain(
+                format!("it adds more than {MAX_COMMUNITIES} communities"),
+                "remove some",
+            ));
+        }
+    }
+    let mut refer = |block: &Block, leaf: &'static Leaf, refused: &[&'static Leaf]| {
+        check_reference(routing, block, leaf, refused, findings)
+    };
+    let matches = [&policy::MATCH_COMMUNITY, &policy::MATCH_AS_PATH];
+    for block in routing.blocks(&bgp::BGP) {
+        for neighbor in block.blocks(&bgp::NEIGHBOR) {
+            refer(neighbor, &bgp::INBOUND_POLICY, &[]);
+            refer(neighbor, &bgp::OUTBOUND_POLICY, &[]);
+        }
+        for entry in block.blocks(&REDISTRIBUTE) {
+            refer(entry, &REDISTRIBUTE_POLICY, &matches);
+        }
+    }
+    for block in routing.blocks(&ospf::OSPF) {
+        let mut refused = vec![
+            &policy::LOCAL_PREFERENCE,
+            &policy::PREPEND,
+            &policy::ADD_COMMUNITY,
+        ];
+        refused.extend(matches);
+        for entry in block.blocks(&REDISTRIBUTE) {
+            refer(entry, &REDISTRIBUTE_POLICY, &refused);
+        }
+        refused.push(&policy::MED);
+        refer(block, &ospf::INBOUND_POLICY, &refused);
+    }
+}
+
+/// The policy that `leaf` names must exist, and use none of the `refused` leaves.
+fn check_reference(
+    routing: &Block,
+    block: &Block,
+    leaf: &'static Leaf,
+    refused: &[&'static Leaf],
+    findings: &mut Findings,
+) {
+    let Some(name) = block.words(leaf).next() else {
+        return;
+    };
+    let policies = || routing.blocks(&policy::POLICY);
+    let Some(named) = policies().find(|it| it.key() == name.text) else {
+        return findings.error_with(|| block.unknown(leaf, "policy", policies().map(Block::key)));
+    };
+    for &setting in refused {
+        if named
+            .blocks(&policy::STATEMENT)
+            .any(|it| it.has(setting) || it.within(&policy::SET).has(setting))
+        {
+            findings.error(block.blame(
+                leaf,
+                format!(
+                    "the policy uses {}, which does not apply here",
+                    setting.name
+                ),
+                "name a policy without it",
+            ));
+        }
+    }
+}
+
+fn check_prefixes(statement: &Block, findings: &mut Findings) {
+    for matched in statement.blocks(&policy::MATCH) {
+        let prefix: Option<IpNet> = matched.peek(&policy::PREFIX);
+        let Some((prefix, up_to)) = prefix.zip(matched.peek(&policy::UP_TO)) else {
+            continue;
+        };
+        let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
+        if !(least..=most).contains(&up_to) {
+            findings.error(matched.blame(
+                &policy::UP_TO,
+                format!("no prefix within {prefix} has this length"),
+                format!("type a number from {least} to {most}"),
+            ));
+        }
+    }
+}
+
+fn check_values(
+    block: &Block,
+    leaf: &'static Leaf,
+    fault: fn(&str) -> Option<Fault>,
+    findings: &mut Findings,
+) {
+    for word in block
+        .words(leaf)
+        .filter(|it| leaf.kind.check(&it.text).is_ok())
+    {
+        if let Some(fault) = fault(&word.text) {
+            findings.error(block.wrong(leaf, word, fault));
+        }
+    }
+}
+
+fn community_fault(text: &str) -> Option<Fault> {
+    let is_half = |half: &str| half.parse::<u16>().is_ok_and(|it| it.to_string() == half);
+    // FRR 8 takes 0:0 for a wildcard.
+    let is_numeric = text != "0:0"
+        && text
+            .split_once(':')
+            .is_some_and(|(high, low)| is_half(high) && is_half(low));
+    (!is_numeric && !WELL_KNOWN.contains(&text)).then(|| {
+        Fault::new(
+            "it is not a community",
+            format!(
+                "type two numbers up to 65535, as in 64500:10, or one of {}",
+                WELL_KNOWN.join(", ")
+            ),
+        )
+    })
+}
+
+fn as_path_fault(text: &str) -> Option<Fault> {
+    // Nested repetition takes exponential memory in the C library.
+    let is_valid = text.len() <= 255
+        && text.matches('(').count() <= 8
+        && regex_lite::Regex::new(AS_PATH_SYNTAX).is_ok_and(|it| it.is_match(text));
+    (!is_valid).then(|| Fault::new("it is not an AS path expression", "type one such as _64511$: up to 255 characters and 8 groups, of digits and _^$.*+?|()[-]"))
+}
