@@ -62,7 +62,7 @@ use request::candidates::drop_candidates;
 use request::drill::run_drill;
 use request::force_quorum::force_quorum;
 use request::maintenance::set_maintenance;
-use request::routing::restart_routing;
+use request::routing::{clear_bgp, restart_routing};
 use request::switchover::switch_over;
 
 /// Implements the backend traits of `ops`, and owns the command senders. Clones share their state.
@@ -152,6 +152,15 @@ impl ops::Node for Api {
 
     fn routing(&self) -> Answer<'_, RoutingReply> {
         Box::pin(async { Ok(answer_routing(&self.view)) })
+    }
+
+    fn clear_bgp(
+        &self,
+        neighbor: Option<std::net::IpAddr>,
+        soft: bool,
+        by: String,
+    ) -> Answer<'_, proto::ops::ClearBgpReply> {
+        Box::pin(async move { clear_bgp(self, neighbor, soft, &by).await })
     }
 
     fn restart_routing(&self, by: String) -> Answer<'_, RestartRoutingReply> {

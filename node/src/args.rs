@@ -38,7 +38,7 @@ fn reworded(words: &[String]) -> Vec<String> {
         _ => 0,
     });
     let command = match command.first().map(|it| it.to_ascii_lowercase()).as_deref() {
-        Some("show" | "request") => cli::with_dashes(&Arguments::command(), command),
+        Some("show" | "request" | "clear") => cli::with_dashes(&Arguments::command(), command),
         _ => command.to_vec(),
     };
     [&command, socket].concat()
@@ -104,6 +104,9 @@ pub(crate) enum Command {
     /// Run an operational command on a node.
     #[command(subcommand)]
     Request(cli::RequestCommand),
+    /// Reset counters or protocol state.
+    #[command(subcommand)]
+    Clear(cli::ClearCommand),
     /// Change the cluster's configuration.
     #[command(subcommand)]
     Configure(cli::ConfigureCommand),

@@ -81,6 +81,7 @@ fn main() -> ExitCode {
             ExitCode::from(2)
         }
         Command::Show(command) => client(cli::run_show(command)),
+        Command::Clear(command) => client(cli::run_request(command.into())),
         Command::Request(command) => client(cli::run_request(command)),
         Command::Configure(command) => client(cli::run_configure(command)),
         Command::Cluster(command) => bootstrap::run(command),

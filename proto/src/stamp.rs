@@ -72,6 +72,7 @@ stamped!(
     RedundancyGroupsReply,
     RemovedReply,
     RestartRoutingReply,
+    ClearBgpReply,
     RetentionReply,
     CatalogReply,
     RevokedReply,

@@ -49,6 +49,8 @@ pub(crate) struct View {
 /// The stack and its RIB.
 #[derive(Clone, Debug)]
 pub(crate) struct StackView {
+    /// The directory of the daemons' sockets.
+    pub(crate) home: std::path::PathBuf,
     pub(crate) is_connected: bool,
     pub(crate) stale: Fib,
     /// How many routes zebra has selected.
@@ -82,6 +84,7 @@ impl View {
             routing::overlay(&intent.configured.fib, &learnt, &router.dependent)
         };
         let stack = here.map(|here| StackView {
+            home: router.around.home.clone(),
             is_connected: here.rib.is_connected(),
             stale: here.rib.stale().clone(),
             selected: Origin::ALL

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use types::Protocol;
 
+mod clear;
 mod configure;
 mod ha;
 mod members;
@@ -17,6 +18,7 @@ mod rows;
 mod since;
 mod system;
 
+pub use clear::ClearCommand;
 pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
 pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
 pub use members::{
@@ -30,7 +32,8 @@ pub use request::{
 };
 pub(crate) use request::{DrillArgs, DrillKind};
 pub use routing::{
-    BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,
+    BgpView, ClearBgpArgs, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest,
+    RoutingView,
 };
 pub use rows::Rows;
 pub use since::Since;

@@ -32,7 +32,8 @@ pub use args::{
     Since, StatsArgs, StatsRequest, SystemArgs,
 };
 pub use args::{
-    BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,
+    BgpView, ClearBgpArgs, ClearCommand, FibArgs, FibView, OspfView, RibArgs, RibPart,
+    RoutingRequest, RoutingView,
 };
 pub use args::{
     CandidateArgs, ClusterRequest, CommitArgs, ConfigArgs, ConfigureCommand, DropsArgs, Event,

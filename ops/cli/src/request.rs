@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use proto::ops::{
-    AcknowledgeAlarmsRequest, ClearStatsRequest, DrillRequest, DropCandidatesRequest,
-    MaintenanceRequest, RestartRoutingRequest, SurviveClusterRequest, SwitchoverRequest,
-    ThawClusterRequest,
+    AcknowledgeAlarmsRequest, ClearBgpRequest, ClearStatsRequest, DrillRequest,
+    DropCandidatesRequest, MaintenanceRequest, RestartRoutingRequest, SurviveClusterRequest,
+    SwitchoverRequest, ThawClusterRequest,
 };
 
 use crate::args::{
@@ -80,6 +80,13 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
         RequestCommand::Cluster(ClusterRequest::Survive(args)) => {
             tell!(survive_cluster, SurviveClusterRequest { force: args.force })
         }
+        RequestCommand::Routing(RoutingRequest::ClearBgp(args)) => tell!(
+            clear_bgp,
+            ClearBgpRequest {
+                neighbor: args.neighbor.clone(),
+                soft: args.soft
+            }
+        ),
         RequestCommand::Routing(RoutingRequest::Restart(_)) => {
             tell!(restart_routing, RestartRoutingRequest {})
         }

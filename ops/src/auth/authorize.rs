@@ -20,9 +20,11 @@ impl Requirement {
                 Self::One(Capability::ConfigRead)
             }
             "CommitConfig" | "ConfirmConfig" => Self::One(Capability::ConfigWrite),
-            "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "SurviveCluster"
-            | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms" | "Revoke" | "Remove"
-            | "Rotate" | "FinalizeUpgrade" => Self::One(Capability::Provisioning),
+            "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "ClearBgp"
+            | "SurviveCluster" | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms"
+            | "Revoke" | "Remove" | "Rotate" | "FinalizeUpgrade" => {
+                Self::One(Capability::Provisioning)
+            }
             "QueryStats" | "ClearStats" => Self::Nothing,
             _ if method.starts_with("Show") => Self::Nothing,
             _ => Self::Everything,

@@ -77,6 +77,13 @@ pub trait Node: Send + Sync + 'static {
     fn rib(&self, filter: RibFilter) -> Answer<'_, RibReply>;
     /// The routing stack.
     fn routing(&self) -> Answer<'_, RoutingReply>;
+    /// Resets the BGP session with `neighbor`, or all sessions. With `soft`, only refreshes their routes.
+    fn clear_bgp(
+        &self,
+        neighbor: Option<std::net::IpAddr>,
+        soft: bool,
+        by: String,
+    ) -> Answer<'_, proto::ops::ClearBgpReply>;
     /// Starts the routing stack anew, in the name of `by`.
     fn restart_routing(&self, by: String) -> Answer<'_, RestartRoutingReply>;
     /// Drop counters; [`crate::view::drops`] makes the reply from them.

@@ -147,6 +147,22 @@ impl Operator for Api {
         self.answer(self.node()?.routing()).await
     }
 
+    async fn clear_bgp(
+        &self,
+        request: Request<proto::ops::ClearBgpRequest>,
+    ) -> Reply<proto::ops::ClearBgpReply> {
+        let by = order(&request)?;
+        let proto::ops::ClearBgpRequest { neighbor, soft } = request.into_inner();
+        let neighbor = match neighbor.as_str() {
+            all if all.eq_ignore_ascii_case("all") => None,
+            address => Some(address.parse().map_err(|_| {
+                Status::invalid_argument("neighbor must be an IP address or 'all'")
+            })?),
+        };
+        self.answer(self.node()?.clear_bgp(neighbor, soft, by))
+            .await
+    }
+
     async fn restart_routing(
         &self,
         request: Request<RestartRoutingRequest>,

@@ -168,6 +168,22 @@ impl Node for Sample {
         Box::pin(async { Ok(routing::stack()) })
     }
 
+    fn clear_bgp(
+        &self,
+        neighbor: Option<std::net::IpAddr>,
+        soft: bool,
+        _: String,
+    ) -> Answer<'_, proto::ops::ClearBgpReply> {
+        let neighbors = neighbor.iter().map(ToString::to_string).collect();
+        Box::pin(async move {
+            Ok(proto::ops::ClearBgpReply {
+                neighbors,
+                soft,
+                ..Default::default()
+            })
+        })
+    }
+
     fn restart_routing(&self, _: String) -> Answer<'_, proto::ops::RestartRoutingReply> {
         Box::pin(async { Ok(routing::restarted()) })
     }

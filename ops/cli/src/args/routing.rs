@@ -103,4 +103,21 @@ Examples:
   tandem request routing restart
   tandem show routing convergence --watch 1")]
     Restart(RequestOptions),
+    /// Reset BGP sessions; the same as `tandem clear bgp`.
+    #[command(after_help = "Examples:\n  tandem request routing clear-bgp 203.0.113.10")]
+    ClearBgp(ClearBgpArgs),
+}
+
+/// `tandem clear bgp`.
+#[derive(Args, Clone, Debug)]
+pub struct ClearBgpArgs {
+    /// Address of the neighbor, or 'all'.
+    #[arg(value_name = "NEIGHBOR")]
+    pub neighbor: String,
+    /// Keep the sessions up, and exchange all routes again.
+    #[arg(long)]
+    pub soft: bool,
+    /// Options common to all requests.
+    #[command(flatten)]
+    pub options: RequestOptions,
 }

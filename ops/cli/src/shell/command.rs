@@ -4,14 +4,14 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser};
 use config::edit::PathError;
 
 use super::line::Line;
 use super::parse::ParsedLine;
 use super::{LineError, Outcome, Shell, cannot, said};
 use crate::args::{
-    CommitOptions, ConfigureCommand, RequestCommand, RequestOptions, ShowCommand, StatsRequest,
+    ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions, ShowCommand,
 };
 use crate::configure::{Committed, configure};
 use crate::request::request;
@@ -38,9 +38,9 @@ pub(super) enum Verb {
     /// Run an operation on a node.
     #[command(subcommand)]
     Request(RequestCommand),
-    /// Reset counters.
+    /// Reset counters or protocol state.
     #[command(subcommand)]
-    Clear(Clear),
+    Clear(ClearCommand),
     /// Enter configuration mode, or set one value: config authority tenant guest.
     #[command(alias = "configure")]
     Config(Words),
@@ -134,12 +134,6 @@ pub(super) enum Verb {
     Help,
 }
 
-#[derive(Debug, Subcommand)]
-pub(super) enum Clear {
-    /// Reset the counters in your own show stats: clear stats.
-    Stats(RequestOptions),
-}
-
 impl Shell {
     /// Does what the words of `line` say.
     pub(super) async fn follow(&mut self, line: &Line) -> Outcome {
@@ -200,11 +194,7 @@ impl Shell {
                 .await
                 .map(|(page, exit)| Committed { exit, page })?),
             Verb::Request(command) => Ok(request(&command).await?.into()),
-            Verb::Clear(Clear::Stats(options)) => Ok(request(&RequestCommand::Stats(
-                StatsRequest::Clear(options),
-            ))
-            .await?
-            .into()),
+            Verb::Clear(command) => Ok(request(&command.into()).await?.into()),
             Verb::Config(_) => {
                 self.enter(config::edit::Path::default(), &line.words, 1)
                     .await

@@ -3,8 +3,8 @@
 use core::fmt::Write as _;
 
 use proto::ops::{
-    BgpNeighbor, OspfNeighbor, RestartRoutingReply, RouteSweep, RoutingDaemon, RoutingProtocol,
-    RoutingReply,
+    BgpNeighbor, ClearBgpReply, OspfNeighbor, RestartRoutingReply, RouteSweep, RoutingDaemon,
+    RoutingProtocol, RoutingReply,
 };
 
 use crate::render::{Table, UNKNOWN, moment, or_unknown, span, uptime};
@@ -34,6 +34,17 @@ impl View for RoutingReply {
             text += &sweeps(&self.sweeps, look);
         }
         text
+    }
+}
+
+impl View for ClearBgpReply {
+    fn body(&self, _: ViewOptions) -> String {
+        let action = if self.soft {
+            "Refreshed routes"
+        } else {
+            "Reset BGP"
+        };
+        format!("{action} with {}.\n", self.neighbors.join(", "))
     }
 }
 

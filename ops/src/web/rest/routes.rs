@@ -111,6 +111,7 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     route(Method::GET, "/routing/fib", "ShowFib", RouteKind::Pages("routes")),
     route(Method::GET, "/routing/rib", "ShowRib", RouteKind::Pages("routes")),
     post("/routing/restart", "RestartRouting"),
+    post("/routing/bgp/clear", "ClearBgp"),
     get("/alarms", "ShowAlarms"),
     post("/alarms/acknowledge", "AcknowledgeAlarms"),
     route(Method::GET, "/events", "ShowEvents", RouteKind::PagesBack("events")),

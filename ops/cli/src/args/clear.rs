@@ -1,0 +1,28 @@
+//! Arguments of `tandem clear`, the short form of some requests.
+
+use clap::Subcommand;
+
+use super::{ClearBgpArgs, RequestCommand, RequestOptions, RoutingRequest, StatsRequest};
+
+/// Reset counters or protocol state.
+#[derive(Clone, Debug, Subcommand)]
+#[command(after_help = "Examples:\n  tandem clear stats\n  tandem clear bgp all --soft")]
+pub enum ClearCommand {
+    /// Reset the counters in your own show stats.
+    #[command(after_help = "Examples:\n  tandem clear stats")]
+    Stats(RequestOptions),
+    /// Reset BGP sessions. Both sides may withdraw their routes until a session is back.
+    #[command(
+        after_help = "Examples:\n  tandem clear bgp 203.0.113.10\n  tandem clear bgp all --soft"
+    )]
+    Bgp(ClearBgpArgs),
+}
+
+impl From<ClearCommand> for RequestCommand {
+    fn from(command: ClearCommand) -> Self {
+        match command {
+            ClearCommand::Stats(options) => Self::Stats(StatsRequest::Clear(options)),
+            ClearCommand::Bgp(args) => Self::Routing(RoutingRequest::ClearBgp(args)),
+        }
+    }
+}
