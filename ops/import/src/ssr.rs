@@ -7,6 +7,7 @@ mod filter;
 mod interfaces;
 mod parse;
 mod redundancy;
+mod route_policy;
 mod routing;
 mod security;
 mod services;
@@ -40,11 +41,13 @@ pub fn ssr(text: &str) -> Result<Import, ImportError> {
             .any(|role| role.arg() == "conductor")
     });
     report.dropped(&conductors, "Tandem needs no conductor");
+    let mut policies = route_policy::Policies::take(&mut authority);
     for router in authority.all_mut("router") {
         interfaces::convert(router, &mut report);
         redundancy::convert(router, &mut report);
-        routing::convert(router, &mut report);
+        routing::convert(router, &mut policies, &mut report);
     }
+    policies.report(&mut report);
     services::convert(&mut authority, &mut report);
     security::convert(&mut authority, &mut report);
     filter::retain_known(&mut authority, &AUTHORITY, false, &mut report);

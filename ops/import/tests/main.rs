@@ -5,6 +5,7 @@
 mod keepalived;
 mod properties;
 mod ssr;
+mod ssr_routing;
 
 use import::{Import, NoteKind};
 

@@ -6,7 +6,7 @@ use import::{Import, ImportError};
 use crate::{assert_contains, subjects, supply};
 
 pub(crate) const PAIR: &str = include_str!("../fuzz/seeds/ssr/pair");
-const FLAT: &str = include_str!("../fuzz/seeds/ssr/flat");
+pub(crate) const FLAT: &str = include_str!("../fuzz/seeds/ssr/flat");
 const VALUES: [&str; 5] = [
     "eth0",
     "192.0.2.2",
@@ -111,7 +111,7 @@ fn a_lost_protection_needs_a_decision() {
             "trunk enabled",
         ),
         (
-            "router edge routing default-instance ospf 1 area 0.0.0.0 interface left staff authentication-type md5",
+            "router edge routing default-instance ospf 1 area 0.0.0.0 interface left staff authentication-trailer sha",
             "staff passive",
         ),
         (

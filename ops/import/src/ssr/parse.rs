@@ -172,7 +172,8 @@ fn statement(
 fn key_count(parent: &str, name: &str, schema: Schema) -> Option<usize> {
     match (parent, name) {
         ("service-route", "peer") | ("user", "role") => None,
-        ("neighbor", "multihop") | ("network-interface", "vrrp") => Some(0),
+        ("neighbor", "multihop" | "neighbor-policy" | "prefix-limit")
+        | ("network-interface", "vrrp") => Some(0),
         ("router", "peer")
         | ("neighbor" | "routing-protocol", "address-family")
         | (_, "port-range") => Some(1),

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::route_policy::Policies;
 use crate::report::Report;
 use crate::statement::Statement;
 
-pub(super) fn convert(router: &mut Statement, report: &mut Report) {
+pub(super) fn convert(router: &mut Statement, policies: &mut Policies, report: &mut Report) {
     convert_peers(router);
     write_probe_defaults(router);
     for routing in router.all_mut("routing") {
@@ -21,12 +22,9 @@ pub(super) fn convert(router: &mut Statement, report: &mut Report) {
             convert_bgp(bgp);
         }
         for ospf in routing.all_mut("ospf") {
-            ospf.take("instance");
-            ospf.args = vec![
-                ospf.take_value("version")
-                    .unwrap_or_else(|| "ospfv2".to_owned()),
-            ];
+            convert_ospf(ospf);
         }
+        let converted = policies.add_to(routing);
         let mut id = routing.value("router-id").map(str::to_owned);
         for protocol in routing
             .body
@@ -41,7 +39,10 @@ pub(super) fn convert(router: &mut Statement, report: &mut Report) {
             );
             // Without its policy, a redistribution would announce more than before.
             report.dropped(
-                &protocol.take_if("redistribute", |it| it.child("policy").is_some()),
+                &protocol.take_if("redistribute", |it| {
+                    it.value("policy")
+                        .is_some_and(|name| !converted.contains(name))
+                }),
                 "its policy is not carried over, so these routes are not announced",
             );
         }
@@ -93,10 +94,57 @@ fn write_probe_defaults(router: &mut Statement) {
     }
 }
 
+fn convert_ospf(ospf: &mut Statement) {
+    ospf.take("instance");
+    ospf.args = vec![
+        ospf.take_value("version")
+            .unwrap_or_else(|| "ospfv2".to_owned()),
+    ];
+    for restart in ospf.all_mut("graceful-restart") {
+        if restart.child("restart-time").is_some() {
+            restart.set_default("mode", "enabled");
+        }
+    }
+    for key in ospf.all_mut("area interface message-digest-key") {
+        key.take_if("algorithm", |it| it.arg() == "md5");
+    }
+    for (path, name) in [
+        ("area interface password", "auth-password"),
+        ("area interface message-digest-key value", "secret"),
+    ] {
+        for leaf in ospf.all_mut(path) {
+            name.clone_into(&mut leaf.name);
+        }
+    }
+}
+
+fn convert_prefix_limit(neighbor: &mut Statement) {
+    for mut leaf in neighbor
+        .take("prefix-limit")
+        .into_iter()
+        .flat_map(|it| it.body)
+    {
+        leaf.name = match leaf.name.as_str() {
+            "max-prefixes" => "maximum-prefixes",
+            "shutdown-threshold-pct" => "maximum-prefixes-warning",
+            "restart-timer" => {
+                if let Ok(seconds) = leaf.arg().parse::<u32>() {
+                    leaf.args = vec![seconds.div_ceil(60).to_string()];
+                }
+                "maximum-prefixes-restart"
+            }
+            other => other,
+        }
+        .to_owned();
+        neighbor.body.push(leaf);
+    }
+}
+
 fn convert_bgp(bgp: &mut Statement) {
     flatten_families(bgp);
     for neighbor in bgp.all_mut("neighbor") {
         flatten_families(neighbor);
+        convert_prefix_limit(neighbor);
         for mut statement in neighbor.take("multihop").into_iter().flat_map(|it| it.body) {
             statement.name.insert_str(0, "multihop-");
             neighbor.body.push(statement);

@@ -1,0 +1,222 @@
+//! Converts the filters and policies of `authority routing` into policies of the routers that use them.
+//!
+//! A policy is converted whole or not at all, because a missing condition would match more routes.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use crate::report::{NoteKind, Report};
+use crate::statement::Statement;
+
+/// Limits the source lines that are expanded, since each statement gets a copy of its filters.
+const MAX_LINES: usize = 200_000;
+
+/// The lines of one filter or policy in flat form, after its name.
+type Lines = Vec<Vec<String>>;
+
+/// The contents of `authority routing`.
+#[derive(Default)]
+pub(super) struct Policies {
+    /// The source line and contents, by keyword and name.
+    entries: BTreeMap<(String, String), (Option<u32>, Lines)>,
+    /// The policies that are in use, and whether every use was converted.
+    outcomes: BTreeMap<String, bool>,
+    expanded: usize,
+}
+
+impl Policies {
+    pub(super) fn take(authority: &mut Statement) -> Self {
+        let mut policies = Self::default();
+        for routing in authority.take("routing") {
+            policies.flatten(&routing, &[]);
+        }
+        policies
+    }
+
+    fn flatten(&mut self, statement: &Statement, above: &[&str]) {
+        let words: Vec<_> = above.iter().copied().chain(statement.words()).collect();
+        if let [_, kind, name, ref rest @ ..] = *words.as_slice() {
+            let (_, lines) = self
+                .entries
+                .entry((kind.to_owned(), name.to_owned()))
+                .or_insert((statement.line, Vec::new()));
+            lines.push(rest.iter().map(|it| (*it).to_owned()).collect());
+        }
+        for child in &statement.body {
+            self.flatten(child, &words);
+        }
+    }
+
+    /// Adds the policies that `routing` refers to, and returns the names of those that could be converted.
+    pub(super) fn add_to(&mut self, routing: &mut Statement) -> BTreeSet<String> {
+        let paths = [
+            "routing-protocol neighbor neighbor-policy inbound-policy",
+            "routing-protocol neighbor neighbor-policy outbound-policy",
+            "routing-protocol redistribute policy",
+            "ospf redistribute policy",
+        ];
+        let mut names: BTreeSet<_> = paths
+            .iter()
+            .flat_map(|path| routing.all(path))
+            .map(|it| it.arg().to_owned())
+            .collect();
+        let local_as = routing
+            .child("routing-protocol")
+            .and_then(|it| it.value("local-as"))
+            .unwrap_or_default()
+            .to_owned();
+        names.retain(|name| {
+            let policy = self.convert(name, &local_as);
+            let is_converted = policy.is_some();
+            *self.outcomes.entry(name.clone()).or_insert(true) &= is_converted;
+            routing.body.extend(policy);
+            is_converted
+        });
+        for neighbor in routing.all_mut("routing-protocol neighbor") {
+            let known = neighbor.take_if("neighbor-policy", |it| {
+                it.body.iter().all(|leaf| names.contains(leaf.arg()))
+            });
+            neighbor
+                .body
+                .extend(known.into_iter().flat_map(|it| it.body));
+        }
+        names
+    }
+
+    pub(super) fn report(&self, report: &mut Report) {
+        for ((keyword, name), (line, lines)) in &self.entries {
+            let (kind, message) = match (keyword.as_str(), self.outcomes.get(name)) {
+                ("filter", _) if lines.iter().flatten().any(|it| it == "community-filter") => (
+                    NoteKind::Changed,
+                    "communities are matched whole, not as regular expressions",
+                ),
+                ("filter", _) | ("policy", Some(true)) => continue,
+                ("policy", Some(false)) => (
+                    NoteKind::Security,
+                    "not carried over: a filter, condition or action has no equivalent",
+                ),
+                _ => (NoteKind::Dropped, "no imported setting refers to it"),
+            };
+            report.note(
+                kind,
+                &Statement {
+                    line: *line,
+                    ..Statement::new(keyword, &[name])
+                },
+                message,
+            );
+        }
+    }
+
+    fn lines(&mut self, keyword: &str, name: &str) -> Option<Lines> {
+        let (_, lines) = self.entries.get(&(keyword.to_owned(), name.to_owned()))?;
+        self.expanded += lines.len();
+        (self.expanded <= MAX_LINES).then(|| lines.clone())
+    }
+
+    fn convert(&mut self, name: &str, local_as: &str) -> Option<Statement> {
+        let (mut policy, source) = (
+            Statement::new("policy", &[name]),
+            self.lines("policy", name)?,
+        );
+        for (number, lines) in (1_u32..).zip(list_entries(&source, "statement")?) {
+            let statement = policy.add("statement", &[&(number * 10).to_string()]);
+            let is_additive = lines
+                .iter()
+                .any(|it| it == &["action", "set-community", "additive"]);
+            for line in &lines {
+                let has_argument = || {
+                    lines.iter().any(|it| {
+                        it.get(..2) == line.get(..2)
+                            && it.get(2).is_some_and(|leaf| *leaf != "type")
+                    })
+                };
+                match *line.as_slice() {
+                    ["policy", "accept"] | ["action", "set-community", "additive"] => {}
+                    ["condition" | "action", _] | ["condition" | "action", _, "type", _]
+                        if has_argument() => {}
+                    ["policy", "reject"] => statement.set("permission", "deny"),
+                    [
+                        "condition",
+                        "address-prefix-filter-condition",
+                        "prefix-filter",
+                        filter,
+                    ]
+                    | [
+                        "condition",
+                        _,
+                        "as-path-filter" | "community-filter",
+                        filter,
+                    ] => statement.body.extend(self.conditions(filter)?),
+                    ["action", "set-local-preference", "local-preference", value] => {
+                        statement.enter("set", &[]).set("local-preference", value)
+                    }
+                    ["action", "modify-metric", "set", value] => {
+                        statement.enter("set", &[]).set("med", value)
+                    }
+                    ["action", "modify-as-path", "prepend", path]
+                        if path.split(' ').all(|it| it == local_as) =>
+                    {
+                        statement
+                            .enter("set", &[])
+                            .set("prepend", &path.split(' ').count().to_string())
+                    }
+                    ["action", "set-community", "community-attribute", value] if is_additive => {
+                        statement
+                            .enter("set", &[])
+                            .body
+                            .push(Statement::new("community", &[value]))
+                    }
+                    _ => return None,
+                }
+            }
+        }
+        Some(policy)
+    }
+
+    /// One alternative for each rule of a filter.
+    fn conditions(&mut self, filter: &str) -> Option<Vec<Statement>> {
+        let (mut conditions, source) = (Vec::new(), self.lines("filter", filter)?);
+        for mut rule in list_entries(&source, "rule")? {
+            rule.retain(|it| it != &["filter", "accept"]);
+            rule.sort_unstable();
+            conditions.push(match *rule.concat().as_slice() {
+                ["prefix", prefix] => Statement::new("match", &[prefix]),
+                ["le", len, "prefix", prefix] => Statement {
+                    body: vec![Statement::new("up-to", &[len])],
+                    ..Statement::new("match", &[prefix])
+                },
+                ["as-path", pattern] => {
+                    Statement::new("match-as-path", &[&pattern.replace(' ', "_")])
+                }
+                ["community", value] => {
+                    Statement::new("match-community", &[value.trim_matches('_')])
+                }
+                _ => return None,
+            });
+        }
+        (!conditions.is_empty()).then_some(conditions)
+    }
+}
+
+/// The lines of each entry of `list`, in source order. Returns `None` if there are other settings.
+fn list_entries<'a>(lines: &'a [Vec<String>], list: &str) -> Option<Vec<Vec<Vec<&'a str>>>> {
+    let is_label = |words: &[String]| {
+        words
+            .first()
+            .is_none_or(|it| ["name", "type", "description"].contains(&it.as_str()))
+    };
+    let (mut entries, mut positions) = (Vec::new(), HashMap::new());
+    for line in lines.iter().filter(|it| !is_label(it)) {
+        let ([_, name], rest) = line
+            .split_first_chunk::<2>()
+            .filter(|([keyword, _], _)| keyword == list)?;
+        let position = *positions.entry(name).or_insert(entries.len());
+        entries.resize_with(positions.len(), Vec::new);
+        if !is_label(rest) {
+            entries
+                .get_mut(position)?
+                .push(rest.iter().map(String::as_str).collect());
+        }
+    }
+    Some(entries)
+}
