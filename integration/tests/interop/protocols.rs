@@ -2,7 +2,9 @@
 
 mod both;
 mod commits;
+mod options;
 mod provider;
+mod restarts;
 mod versions;
 
 use std::time::Duration;
@@ -42,6 +44,26 @@ pub(crate) const CASES: &[Case] = &[
         ospf(sandbox, Make::Bird)
     })
     .exclusive(),
+    case!(options::bgp_between_loopbacks_follows_policy_and_can_be_cleared),
+    case!(options::ospf_keys_and_filters_apply_at_commit).slow(),
+    case!(restarts::an_frr_neighbour_keeps_the_routes_of_its_designated_router).slow(),
+    case!(restarts::a_bird_neighbour_keeps_our_ospf_routes),
+    case!(restarts::an_ospf_neighbour_keeps_our_routes_at_default_timers)
+        .slow()
+        .timeout(Duration::from_mins(9)),
+    case!(restarts::an_ospfv3_neighbour_keeps_our_routes_from_frr_9).slow(),
+    Case::new(
+        "twenty_bgp_takeovers_with_frr_withdraw_nothing",
+        |sandbox| restarts::twenty_bgp_takeovers(sandbox, Make::Frr),
+    )
+    .slow()
+    .timeout(Duration::from_mins(9)),
+    Case::new(
+        "twenty_bgp_takeovers_with_bird_withdraw_nothing",
+        |sandbox| restarts::twenty_bgp_takeovers(sandbox, Make::Bird),
+    )
+    .slow()
+    .timeout(Duration::from_mins(9)),
     case!(versions::an_unsupported_frr_is_refused_until_it_is_replaced),
     case!(no_packet_is_lost_with_any_daemon).exclusive().slow(),
     case!(a_neighbour_without_graceful_restart_is_named).slow(),
@@ -85,9 +107,10 @@ I ospf ospfv2 area 0.0.0.0 interface a lan passive true
 const OURS: &str = "192.0.2.0/24";
 const LEARNT: &str = "bgp 203.0.113.10 fresh";
 
-/// Lines that begin with B are of BGP, with I of the routing instance, with R of the router.
+/// Lines that begin with O are of OSPF on the WAN, with B of BGP, with I of the routing instance, with R of the router.
 fn spelt(lines: &str) -> String {
     format!("\n{lines}\n")
+        .replace("\nO ", "\nI ospf ospfv2 area 0.0.0.0 interface a wan ")
         .replace("\nB ", "\nI routing-protocol bgp ")
         .replace("\nI ", "\nR routing default-instance ")
         .replace("\nR ", "\nconfig authority router pair ")

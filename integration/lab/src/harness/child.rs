@@ -34,7 +34,7 @@ pub(super) fn run(case: &Case) -> ExitCode {
 fn run_with_timeout(case: &Case, sandbox: Arc<Sandbox>) -> Result<()> {
     let timeout = match std::env::var(TIMEOUT_VARIABLE) {
         Ok(text) => Duration::from_mins(text.parse::<u32>().context(TIMEOUT_VARIABLE)?.into()),
-        Err(_) => TIMEOUT,
+        Err(_) => case.timeout.unwrap_or(TIMEOUT),
     };
     let (sender, result) = sync_channel(1);
     let body = case.body;

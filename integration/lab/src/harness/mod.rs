@@ -31,6 +31,7 @@ pub struct Case {
     body: fn(&Sandbox) -> anyhow::Result<()>,
     is_slow: bool,
     is_exclusive: bool,
+    timeout: Option<core::time::Duration>,
 }
 
 /// Makes a [`Case`] that is named after its function.
@@ -49,6 +50,7 @@ impl Case {
             body,
             is_slow: false,
             is_exclusive: false,
+            timeout: None,
         }
     }
 
@@ -56,6 +58,13 @@ impl Case {
     #[must_use]
     pub const fn slow(mut self) -> Self {
         self.is_slow = true;
+        self
+    }
+
+    /// Replaces the default time limit.
+    #[must_use]
+    pub const fn timeout(mut self, timeout: core::time::Duration) -> Self {
+        self.timeout = Some(timeout);
         self
     }
 

@@ -31,6 +31,8 @@ pub(crate) enum Speech {
     Ospf,
     BgpAndOspf,
     BgpAndOspfv3,
+    /// This file of FRR's OSPF daemons, or these protocols of BIRD.
+    Custom(&'static str),
 }
 
 pub(crate) struct Provider {
@@ -56,6 +58,14 @@ impl Provider {
             (Make::Frr, Speech::Ospf) => {
                 Router::Frr(Frr::start(host, directory, "ospfd", FRR_OSPF)?)
             }
+            (Make::Frr, Speech::Custom(text)) => {
+                let daemon = if text.contains("router ospf6") {
+                    "ospf6d"
+                } else {
+                    "ospfd"
+                };
+                Router::Frr(Frr::start(host, directory, daemon, text)?)
+            }
             (Make::Frr, _) => Router::Frr(Frr::start(host, directory, "bgpd", &frr_bgp())?),
             (Make::Bird, _) => {
                 let file = directory.join("bird.conf");
@@ -72,6 +82,15 @@ impl Provider {
             }
         };
         Ok(Self { router, monitor })
+    }
+
+    /// Changes FRR's configuration.
+    pub(crate) fn configure(&self, lines: &[&str]) -> Result<()> {
+        let Router::Frr(frr) = &self.router else {
+            anyhow::bail!("only FRR takes commands");
+        };
+        frr.tell(&[&["configure terminal"], lines].concat())
+            .map(drop)
     }
 
     /// Makes its two changes.
@@ -183,8 +202,7 @@ router ospf
 exit
 ";
 
-/// It waits to be called. One that is frozen while both ends connect may wake up to a connection that the other end has given up
-/// (RFC 4271 §6.8), and take its end for a second failure. BIRD does call.
+/// It connects as eagerly as it can, to provoke collisions.
 fn frr_bgp() -> String {
     let networks = ANNOUNCED
         .map(|prefix| format!("  network {prefix}\n"))
@@ -207,8 +225,8 @@ router bgp 64510
  no bgp default ipv4-unicast
  neighbor 203.0.113.1 remote-as 64500
  neighbor 2001:db8:2::1 remote-as 64500
- neighbor 203.0.113.1 passive
- neighbor 2001:db8:2::1 passive
+ neighbor 203.0.113.1 timers connect 1
+ neighbor 2001:db8:2::1 timers connect 1
  address-family ipv4 unicast
 {networks}  neighbor 203.0.113.1 activate
  exit-address-family
@@ -235,7 +253,7 @@ fn bird(speech: Speech) -> String {
             )
         };
         format!(
-            "protocol bgp {{ local as 64510; neighbor {neighbor} as 64500; error wait time 1, 2; debug {{ states, routes }}; {more}
+            "protocol bgp {{ local as 64510; neighbor {neighbor} as 64500; error wait time 1, 2; connect delay time 1; connect retry time 2; debug {{ states, routes }}; {more}
                {family} {{ import all; export filter {{ if source != RTS_STATIC then reject; {change} accept; }}; }}; }}\n"
         )
     };
@@ -249,6 +267,7 @@ fn bird(speech: Speech) -> String {
     let signed = "password \"s3cr3t!\"; bfd on;";
     let protocols = match speech {
         Speech::Bgp => sessions(""),
+        Speech::Custom(text) => text.to_owned(),
         // It takes no new session before a keepalive has shown it that the old one is gone.
         Speech::UngracefulBgp => sessions("graceful restart off; hold time 15;"),
         Speech::BgpWithBoth => {

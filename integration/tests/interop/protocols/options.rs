@@ -1,0 +1,168 @@
+//! Policies, session options and authentication, against BIRD.
+
+use anyhow::{Result, ensure};
+use integration::{Pair, wait};
+use lab::cluster::Member;
+use lab::host::Change;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+
+use super::provider::{Make, Speech};
+use super::{LEARNT, OSPF, OURS, site, spelt, undisturbed};
+
+const LOOPBACK_SESSION: &str = "
+I interface lo ip-address 198.18.0.1
+I static-route 198.18.0.2/32 1 next-hop 203.0.113.10
+I policy in statement 10 match-community 64510:666
+I policy in statement 10 match-community blackhole
+I policy in statement 10 permission deny
+I policy in statement 20 match-as-path _(64509|64511)$
+I policy in statement 20 permission deny
+I policy in statement 30 permission allow
+I policy lan statement 10 match 192.0.2.0/24 up-to 24
+I policy lan statement 10 set community 64500:1
+B local-as 64500
+B graceful-restart mode enabled
+B redistribute connected policy lan
+B neighbor 198.18.0.2 neighbor-as 64510
+B neighbor 198.18.0.2 multihop-ttl 2
+B neighbor 198.18.0.2 transport local-address routing-interface lo
+B neighbor 198.18.0.2 timers hold-time 33
+B neighbor 198.18.0.2 next-hop-self true
+B neighbor 198.18.0.2 inbound-policy in
+B neighbor 198.18.0.2 maximum-prefixes 2
+B neighbor 198.18.0.2 maximum-prefixes-restart 60
+";
+const LOOPBACK_NEIGHBOR: &str = "
+protocol static { ipv4; route 198.18.0.1/32 via 203.0.113.1; }
+protocol bgp { local 198.18.0.2 as 64510; neighbor 198.18.0.1 as 64500; multihop; passive; error wait time 1, 2; debug { states, routes, packets };
+  ipv4 { import where (64500, 1) ~ bgp_community; export filter {
+    if source != RTS_STATIC || net.len = 32 then reject;
+    if net = 198.19.1.0/24 then bgp_community.add((64510, 666));
+    if net = 198.19.2.0/24 then bgp_path.prepend(64511);
+    accept; }; }; }";
+
+pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, first, provider) = site(
+        sandbox,
+        &[LOOPBACK_SESSION],
+        Make::Bird,
+        Speech::Custom(LOOPBACK_NEIGHBOR),
+    )?;
+    pair.network.server.apply(&[
+        Change::Up("lo"),
+        Change::Address("lo", "198.18.0.2/32".parse()?),
+        Change::Route {
+            to: "198.18.0.1/32".parse()?,
+            via: "203.0.113.1".parse()?,
+        },
+    ])?;
+    provider.learns("192.0.2.0/24 via 203.0.113.1")?;
+    undisturbed(&pair, first)?;
+    ensure!(provider.log().contains("hold=33"), "{}", provider.log());
+    pair.routes(first, "198.51.100.7", LEARNT)?;
+    ensure!(
+        pair.route(first, "198.19.1.1")?.is_empty() && pair.route(first, "198.19.2.1")?.is_empty()
+    );
+
+    let second = first.other();
+    pair.tell(second, &["clear", "bgp", "all"])?
+        .is(1, &["runs on the active node"])?;
+    pair.tell(first, &["clear", "bgp", "198.18.0.9"])?
+        .is(1, &["no BGP neighbor"])?;
+    pair.tell(first, &["clear", "bgp", "all", "--soft"])?
+        .is(0, &["Refreshed routes with 198.18.0.2"])?;
+    let logs = |words: &str| {
+        wait::until(words, || {
+            ensure!(provider.log().contains(words), "{}", provider.log());
+            Ok(Some(()))
+        })
+    };
+    logs("Got ROUTE-REFRESH")?;
+    replace(&pair, first, "64510:666", "64510:667")?;
+    pair.routes(second, "198.19.1.1", "bgp 203.0.113.10 copy")?;
+    undisturbed(&pair, first)?;
+
+    pair.fail(first)?;
+    pair.converged(second, 1)?;
+    ensure!(!provider.has_withdrawn(OURS), "{}", provider.log());
+    pair.tell(second, &["clear", "bgp", "198.18.0.2"])?
+        .is(0, &["Reset BGP"])?;
+    logs("Administrative reset")?;
+    wait::until_true("the audit event", || {
+        Ok(pair
+            .show(second, "events audit")?
+            .to_string()
+            .contains(r#"neighbor=\"198.18.0.2"#))
+    })?;
+    replace(&pair, second, "|64511", "|64508")?;
+    logs("Maximum number of prefixes")
+}
+
+pub(super) fn ospf_keys_and_filters_apply_at_commit(sandbox: &Sandbox) -> Result<()> {
+    const NEIGHBOR: &str = r#"protocol ospf v2 { ipv4 { import all; export where source = RTS_STATIC; };
+        area 0 { interface "wan0" { type ptp; hello 1; dead 4; authentication cryptographic; password "right-s3cr3t" { id 7; }; }; }; }"#;
+    const FILTERS: &str = "
+O network-type point-to-point
+O authentication-type md5
+O message-digest-key 7 secret wrong-s3cr3t
+I static-route 198.18.6.0/24 1 blackhole true
+I static-route 198.18.8.0/24 1 blackhole true
+I policy some statement 10 match 198.18.6.0/23 up-to 24
+I policy some statement 10 match 198.19.1.0/24 up-to 24
+I ospf ospfv2 redistribute static policy some
+I ospf ospfv2 inbound-policy some
+";
+    let (pair, active, provider) = site(
+        sandbox,
+        &[OSPF, FILTERS],
+        Make::Bird,
+        Speech::Custom(NEIGHBOR),
+    )?;
+    wait::until_true("BIRD to refuse the key", || {
+        Ok(provider.log().contains("Authentication failed"))
+    })?;
+    ensure!(pair.route(active, "198.19.1.1")?.is_empty() && !pair.runs(active)?.contains("s3cr3t"));
+    let hidden = spelt("O message-digest-key 7 secret (hidden)");
+    replace(
+        &pair,
+        active,
+        hidden.trim(),
+        &hidden.replace("(hidden)", "right-s3cr3t"),
+    )?;
+    provider.learns("198.18.6.0/24 ")?;
+    undisturbed(&pair, active)?;
+    pair.routes(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
+    ensure!(pair.route(active, "198.19.2.1")?.is_empty());
+
+    replace(&pair, active, "198.19.1.0/24", "198.19.2.0/24")?;
+    pair.routes(active, "198.19.2.1", "ospf 203.0.113.10 fresh")?;
+    pair.routes(active, "198.19.1.1", "")?;
+    replace(&pair, active, "198.18.6.0/23", "198.18.8.0/23")?;
+    provider.learns("198.18.8.0/24 ")?;
+    provider.ends_with("198.18.6.0/24", "Deleted")?;
+    replace(
+        &pair,
+        active,
+        "inbound-policy some",
+        "advertise-default false",
+    )?;
+    pair.routes(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
+    ensure!(
+        !pair
+            .last_words(Member::Node(active), 1_000)
+            .contains("s3cr3t")
+    );
+    undisturbed(&pair, active)
+}
+
+/// Commits the running configuration with one change.
+fn replace(pair: &Pair, side: Side, old: &str, new: &str) -> Result<()> {
+    let text = pair.runs(side)?;
+    ensure!(text.contains(old), "{text}");
+    pair.commit(side, &text.replace(old, new))?
+        .is(0, &["is committed"])?;
+    Ok(())
+}
