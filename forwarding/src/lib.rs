@@ -49,6 +49,7 @@ pub mod stats;
 mod worker;
 
 pub use control::fabric::FabricHandle;
+pub use control::flows::FlowsHandle;
 pub use control::handle::Handle;
 pub use control::interfaces::InterfacesHandle;
 pub use control::nat_ports::NatPortsHandle;
@@ -84,6 +85,7 @@ pub use neighbors::table::NeighborKey;
 pub use neighbors::table::NeighborMap;
 pub use peers::{Count, KnownPath, PathCounters, Peers, RECOVERY_BOUNDS};
 pub use pipeline::{Outcome, flow_of};
+pub use shard::flows::Deletion;
 pub use shard::reader::TableReader;
 pub use shard::reader::{SessionRow, Volumes};
 pub use shard::replicate::{RepairCounts, TableReport};

@@ -6,6 +6,7 @@ pub mod bootstrap;
 pub mod capture;
 pub mod consensus;
 pub mod disk;
+pub mod flows;
 pub mod frr;
 pub mod icmp;
 pub mod memory;

@@ -5,6 +5,7 @@
 pub(crate) mod configure;
 pub(crate) mod error;
 mod event_stream;
+mod flows;
 mod management;
 mod members;
 pub(crate) mod peer_rpc;
@@ -84,6 +85,10 @@ pub(crate) struct Api {
 
 impl ops::Node for Api {
     fn members_port(&self) -> Option<&dyn ops::MembersPort> {
+        Some(self)
+    }
+
+    fn flows_port(&self) -> Option<&dyn ops::FlowsPort> {
         Some(self)
     }
 

@@ -38,7 +38,9 @@ fn reworded(words: &[String]) -> Vec<String> {
         _ => 0,
     });
     let command = match command.first().map(|it| it.to_ascii_lowercase()).as_deref() {
-        Some("show" | "request" | "clear") => cli::with_dashes(&Arguments::command(), command),
+        Some("show" | "request" | "clear" | "trace" | "delete") => {
+            cli::with_dashes(&Arguments::command(), command)
+        }
         _ => command.to_vec(),
     };
     [&command, socket].concat()
@@ -107,6 +109,11 @@ pub(crate) enum Command {
     /// Reset counters or protocol state.
     #[command(subcommand)]
     Clear(cli::ClearCommand),
+    /// Show the tenant, service, rule, route, NAT and verdict for a flow.
+    Trace(cli::TraceArgs),
+    /// Delete state of a running router.
+    #[command(subcommand)]
+    Delete(cli::DeleteCommand),
     /// Change the cluster's configuration.
     #[command(subcommand)]
     Configure(cli::ConfigureCommand),

@@ -6,6 +6,7 @@
 //! wiring witness args doctor   startup, and checks of the machine
 //! api shutdown bootstrap       operator requests, process exit, node.toml and certificates
 //! monitoring telemetry         alarms, events, metric history, OpenTelemetry
+//! session_records              export as IPFIX, syslog and OTLP logs
 //! status                       read-only queries over `NodeView`
 //! redundancy quorum health     role placement, quorum loss, readiness
 //! dhcp                         DHCP and the DNS forwarder
@@ -36,6 +37,7 @@ mod redundancy;
 mod replication;
 mod roles;
 mod routing;
+mod session_records;
 mod shutdown;
 mod status;
 mod telemetry;
@@ -83,6 +85,8 @@ fn main() -> ExitCode {
         Command::Show(command) => client(cli::run_show(command)),
         Command::Clear(command) => client(cli::run_request(command.into())),
         Command::Request(command) => client(cli::run_request(command)),
+        Command::Trace(args) => client(cli::run_trace(args)),
+        Command::Delete(command) => client(cli::run_delete(command)),
         Command::Configure(command) => client(cli::run_configure(command)),
         Command::Cluster(command) => bootstrap::run(command),
         Command::Backup(args) => bootstrap::backup::run(&args),

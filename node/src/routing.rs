@@ -12,7 +12,7 @@
 
 pub(crate) mod convergence;
 mod local;
-mod next_hops;
+pub(crate) mod next_hops;
 mod peer_failures;
 mod reachability;
 mod replica;

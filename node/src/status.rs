@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod dhcp;
 pub(crate) mod drift;
 pub(crate) mod explain;
+pub(crate) mod flows;
 pub(crate) mod ha;
 pub(crate) mod history;
 pub(crate) mod interfaces;
@@ -25,6 +26,7 @@ pub(crate) mod sessions;
 pub(crate) mod stats;
 pub(crate) mod tables;
 pub(crate) mod threads;
+pub(crate) mod trace;
 pub(crate) mod vrrp;
 
 use std::sync::Arc;
@@ -81,6 +83,8 @@ pub(crate) struct NodeView {
     pub(crate) web: ops::web::Web,
     pub(crate) local_services: watch::Receiver<crate::local_services::Status>,
     pub(crate) records: RecordsReader,
+    /// Written by the thread that exports session records.
+    pub(crate) record_collectors: watch::Sender<Vec<proto::ops::RecordCollector>>,
     pub(crate) exporter: telemetry::Exporter,
 }
 

@@ -142,6 +142,8 @@ fn start_management(
     let peer_rpc = async move { serve_peer(&server, &slot).await };
     monitoring::start(&monitor, ends, peer_rpc, directory.clone(), subsystem)?;
     telemetry::start(&api.telemetry, subsystem);
+    crate::session_records::start(&api.view, subsystem)
+        .context("cannot start the export of session records")?;
     let started = api.view.web.start(
         api.clone(),
         operators.clone(),

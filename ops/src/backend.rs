@@ -1,5 +1,6 @@
 //! The interfaces that a node implements to serve the API.
 
+pub(crate) mod flows;
 pub(crate) mod management;
 pub(crate) mod members;
 pub mod ports;

@@ -15,6 +15,7 @@ mod rpc;
 mod unix;
 pub mod web;
 
+pub use backend::flows::FlowsPort;
 pub use backend::management::{EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 pub use backend::members::{MembersPort, Removal};
 pub use backend::ports::{
@@ -22,6 +23,7 @@ pub use backend::ports::{
     SwitchOver,
 };
 pub use backend::slot::NodeSlot;
+pub use query::flows::{DropFilter, NameFilter, TracedFlow};
 pub use query::view::{FibFilter, RibFilter, SessionFilter};
 pub use query::{stats, view};
 pub use rpc::error::is_unseen;

@@ -3,6 +3,7 @@
 pub(crate) mod dispatch;
 mod drill;
 pub(crate) mod error;
+mod flows;
 mod management;
 mod members;
 pub(crate) mod operator;

@@ -11,6 +11,7 @@ mod access;
 mod input;
 mod nat_rules;
 mod routes;
+mod rule;
 mod services;
 mod tenants;
 
@@ -25,6 +26,7 @@ pub use input::{
 };
 pub use nat_rules::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
 pub use routes::{Egress, NextHop, PathId, RouteSet, ServiceRoute};
+pub use rule::{PolicyMatch, Rule};
 
 use services::{Service, Services};
 use tenants::Tenants;
@@ -51,6 +53,8 @@ pub struct Verdict<'a> {
     pub service: &'a Name,
     /// Who asked; `None` is the global tenant.
     pub tenant: Option<&'a Name>,
+    /// The access rule that allows it.
+    pub rule: &'a Rule,
     /// Whether the service allows translation; the egress interface says whether it is done.
     pub source_nat: bool,
     /// How the session leaves.
@@ -134,10 +138,29 @@ impl Policy {
             .find(key.dst.ip, key.protocol, key.dst.port)
             .ok_or(DropReason::NoService)?;
         let tenant = self.tenant(ingress, key.src.ip);
-        if !service.access.admits(tenant, key.src.ip) {
-            return Err(DropReason::AccessDenied);
+        let rule = service
+            .rule(tenant, key.src.ip)
+            .filter(|it| it.allows)
+            .ok_or(DropReason::AccessDenied)?;
+        Ok(self.verdict((service, rule), tenant, key))
+    }
+
+    /// What [`Policy::classify`] finds, also for a flow that it refuses.
+    pub fn lookup<'a>(&'a self, ingress: &Ingress<'a>, key: &FlowKey) -> PolicyMatch<'a> {
+        let service = self.services.find(key.dst.ip, key.protocol, key.dst.port);
+        let tenant = self.tenant(ingress, key.src.ip);
+        PolicyMatch {
+            tenant,
+            service: service.map(|it| &it.name),
+            rule: service.and_then(|it| it.rule(tenant, key.src.ip)),
         }
-        Ok(self.verdict(service, tenant, key))
+    }
+
+    /// The rules of a service in order of precedence, with the default last.
+    pub fn rules(&self, service: &Name) -> &[Rule] {
+        self.services
+            .named(service)
+            .map_or(&[], |it| it.rules.as_slice())
     }
 
     /// The tenant of a sender: the interface's, else the one whose members hold it most specifically.
@@ -159,13 +182,14 @@ impl Policy {
 
     fn verdict<'a>(
         &'a self,
-        service: &'a Service,
+        (service, rule): (&'a Service, &'a Rule),
         tenant: Option<&'a Name>,
         key: &FlowKey,
     ) -> Verdict<'a> {
         Verdict {
             service: &service.name,
             tenant,
+            rule,
             source_nat: service.source_nat,
             route: &service.route,
             timeouts: self.timeouts(key.protocol, key.dst.port),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::control::context::Context;
 use crate::control::fabric::FabricHandle;
+use crate::control::flows::FlowsHandle;
 use crate::control::interfaces::InterfacesHandle;
 use crate::control::nat_ports::NatPortsHandle;
 use crate::control::punt::PuntHandle;
@@ -21,6 +22,11 @@ impl Handle {
     /// Queries the session tables.
     pub fn sessions(&self) -> SessionsHandle<'_> {
         SessionsHandle(&self.0)
+    }
+
+    /// Traces flows, deletes sessions, and reads hit counts, drops and session records.
+    pub fn flows(&self) -> FlowsHandle<'_> {
+        FlowsHandle(&self.0)
     }
 
     /// Installs replicated state, and audits and repairs the session tables.

@@ -4,6 +4,7 @@ mod context;
 mod devices;
 pub(crate) mod fabric;
 mod fabric_agent;
+pub(crate) mod flows;
 pub(crate) mod handle;
 pub(crate) mod interfaces;
 pub(crate) mod nat_ports;

@@ -5,3 +5,4 @@ pub(crate) mod event;
 pub mod plan;
 pub(crate) mod routing;
 mod scope;
+pub mod trace;

@@ -27,7 +27,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Ends one session in favour of `key`, and returns its record. The caller releases its mapping.
     pub(super) fn evict(&mut self, key: &FlowKey, shortage: Shortage) -> Option<SessionRecord> {
         let slot = self.state.table.victim(key, shortage, self.env.now)?;
-        let is_closed = self.state.table.get(slot)?.is_closed();
+        let session = self.state.table.get(slot)?;
+        let is_closed = session.is_closed();
+        self.env
+            .log_end(session, (!is_closed).then_some(Ending::Evicted), &*self.out);
         let record = self.state.table.remove(slot)?;
         let why = if is_closed {
             Ending::of_expired(&record)

@@ -150,7 +150,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let opened = self.state.table.open(new, self.env.now);
         match (opened, original) {
-            (Ok(_), _) => {
+            (Ok(slot), _) => {
+                self.env.log_start(self.state.table.get(slot), verdict);
                 self.env.counters.opened.add(1);
                 self.note_setup(protocol, true);
             }

@@ -60,8 +60,7 @@ impl Env {
         let policy = &self.topology.plan.policy;
         // Policy sees the local address of a 1:1 mapping. Otherwise access to the Internet would include the mapped hosts.
         let mapped = policy.nat().to_local(key.dst.ip);
-        let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
-        let classified = FlowKey { dst, ..*key };
+        let classified = mapped.map_or(*key, |_| self.classified(key));
         let verdict = policy.classify(&ingress(interface), &classified)?;
         let egress = self.egress(&verdict, &classified, session);
         if let Some((inner, _)) = mapped
@@ -79,6 +78,13 @@ impl Env {
         })
     }
 
+    /// `key` as policy sees it: with the local address of a 1:1 mapping.
+    pub(super) fn classified(&self, key: &FlowKey) -> FlowKey {
+        let mapped = self.topology.plan.policy.nat().to_local(key.dst.ip);
+        let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
+        FlowKey { dst, ..*key }
+    }
+
     /// Adds the return path and source NAT to `egress`.
     fn session_path(
         &self,
@@ -92,6 +98,7 @@ impl Env {
             destination,
             pool,
             is_live,
+            ..
         } = egress;
         let (rules, ingress) = (self.topology.plan.policy.nat(), interface.plan.giid);
         if self.topology.is_broadcast(forward.neighbor) {

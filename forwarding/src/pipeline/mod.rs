@@ -24,6 +24,7 @@ mod cross_node;
 mod decision;
 mod egress;
 mod flooded;
+mod flow_log;
 mod icmp_errors;
 mod ingress;
 mod inject;
@@ -40,6 +41,7 @@ mod session_lookup;
 mod source_nat;
 mod steer;
 mod svr;
+mod trace;
 
 use types::DropReason;
 use wire::packet::{Frame, parse};

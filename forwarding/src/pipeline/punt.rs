@@ -13,7 +13,7 @@ use crate::model::plan::{Interface, OwnRole};
 use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict, Punted};
 
-const BOOTPS: u16 = 67;
+pub(super) const BOOTPS: u16 = 67;
 const BOOTPC: u16 = 68;
 
 impl<O: Outbox> Pipeline<'_, O> {

@@ -203,7 +203,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.end(slot, Ending::Policy);
     }
 
-    pub(super) fn end(&mut self, slot: Slot, why: Ending) {
+    pub(crate) fn end(&mut self, slot: Slot, why: Ending) {
+        if let Some(session) = self.state.table.get(slot) {
+            self.env.log_end(session, Some(why), &*self.out);
+        }
         if let Some(record) = self.state.table.remove(slot) {
             self.env
                 .counters

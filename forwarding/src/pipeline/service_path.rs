@@ -33,6 +33,7 @@ impl Env {
                 )
             }
             Route::Learned => self.fib_hop(key).map(|hop| Egress {
+                route: None,
                 hop,
                 destination: key.dst,
                 pool: None,
@@ -81,6 +82,7 @@ impl Env {
     fn resolve<'a>(&self, route: &'a ServiceRoute, key: &FlowKey) -> Option<Egress<'a>> {
         let destination = route.destination(key.dst)?;
         let egress = |hop, pool| Egress {
+            route: Some(&route.name),
             hop,
             destination,
             pool,

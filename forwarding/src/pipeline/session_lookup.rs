@@ -77,7 +77,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Whether an inside asks for the outside endpoint of another inside (RFC 4787 REQ-9).
-    fn has_inside(&self, interface: &Interface, key: &FlowKey) -> bool {
+    pub(super) fn has_inside(&self, interface: &Interface, key: &FlowKey) -> bool {
         !self.env.topology.translates(interface)
             && matches!(key.protocol, Protocol::TCP | Protocol::UDP)
             && self.env.shared.steering.is_mapped(key)

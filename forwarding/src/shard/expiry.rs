@@ -25,13 +25,19 @@ impl Shard {
         // Packets that go through the next active node are not seen here.
         let is_leaving = self.env.parts.any(|part| matches!(part, Part::Leaving(_)));
         let more = !is_leaving
-            && table.expire(now, TIMERS_A_TURN, gone, |session| {
-                let ways = [Direction::Forward, Direction::Reverse];
-                let repeated = |way| out.repeated(session.arrives_at(way), &session.key(way));
-                let seen = ways.map(|way| repeated(way).last);
-                // One of the two may have been forgotten since.
-                seen.into_iter().flatten().chain([forgotten_at]).max()
-            });
+            && table.expire_with(
+                now,
+                TIMERS_A_TURN,
+                gone,
+                |session| {
+                    let ways = [Direction::Forward, Direction::Reverse];
+                    let repeated = |way| out.repeated(session.arrives_at(way), &session.key(way));
+                    let seen = ways.map(|way| repeated(way).last);
+                    // One of the two may have been forgotten since.
+                    seen.into_iter().flatten().chain([forgotten_at]).max()
+                },
+                |session| self.env.log_end(session, None, &*out),
+            );
         self.state.evict_offloaded(out);
         for record in &self.state.gone {
             let why = Ending::of_expired(record);
@@ -47,6 +53,7 @@ impl Shard {
         self.drain_next(out);
         self.ask_again(out);
         self.expire_fragments();
+        self.log_takeovers();
         self.run_svr_timers(out);
         self.count_sessions();
         more

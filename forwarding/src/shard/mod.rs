@@ -6,6 +6,7 @@
 
 mod expiry;
 mod first_packets;
+pub(crate) mod flows;
 mod migrate;
 pub(crate) mod reader;
 pub(crate) mod replicate;
@@ -57,6 +58,7 @@ impl Shard {
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
             peers: Arc::default(),
+            recorded: **shared.recorded.load(),
             shared,
             topology,
             counters,
@@ -85,6 +87,7 @@ impl Shard {
     pub fn begin(&mut self, moment: BatchContext, out: &mut impl Outbox) {
         self.env.now = moment.now;
         self.env.unix_ms = moment.unix_ms;
+        self.env.recorded = **self.env.shared.recorded.load();
         if moment.generation != self.env.generation {
             self.env.generation = moment.generation;
             self.state.forgotten_at = moment.now;
@@ -192,10 +195,15 @@ impl Shard {
             state: &mut self.state,
             out,
         };
-        let result = pipeline.run(input);
+        let result = pipeline.run(InputFrame {
+            frame: &mut *input.frame,
+            ..input
+        });
         self.state.evict_offloaded(out);
         if let Err(reason) = result {
             self.env.counters.drops.count(reason);
+            self.env
+                .log_dropped_frame(input.ingress, input.frame, reason);
         }
         result
     }
@@ -252,6 +260,8 @@ impl Shard {
         }
         let drops = &self.env.counters.drops;
         drops.count(DropReason::NeighborUnreachable);
+        self.env
+            .log_dropped_frame(held.ingress, &held.frame, DropReason::NeighborUnreachable);
     }
 
     /// From now on this node has these parts. Touches no session.
@@ -262,7 +272,10 @@ impl Shard {
             match (before[group].epoch(), parts[group].epoch()) {
                 (then, now) if then == now => {}
                 (then, Some(epoch)) => {
-                    has_gained |= then.is_none();
+                    if then.is_none() {
+                        has_gained = true;
+                        self.schedule_takeover_records(group);
+                    }
                     self.state.replication.activate(group, epoch);
                     self.state.table.adopt(group, self.env.now);
                 }

@@ -12,6 +12,7 @@ use crate::peers::Peers;
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
+use crate::stats::flow_records::RecordSelection;
 
 /// The time and the redundancy roles for one batch.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +28,7 @@ pub struct BatchContext {
 }
 
 /// The world as of this batch; stages only read it.
+#[derive(Clone)]
 pub(crate) struct Env {
     pub(crate) index: ShardIndex,
     pub(crate) shared: Arc<Shared>,
@@ -35,6 +37,7 @@ pub(crate) struct Env {
     pub(crate) routing: Arc<Routing>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<WorkerCounters>,
+    pub(crate) recorded: RecordSelection,
     /// This node's part in each redundancy group.
     pub(crate) parts: PerGroup<Part>,
     /// The configuration under which the fast path is taught; `None` without one.

@@ -37,12 +37,22 @@ const FRAGMENTS: FragmentLimits = FragmentLimits {
     lifetime: Duration::from_secs(2),
 };
 
+/// The progress of the session records of a takeover.
+pub(crate) struct TakeoverScan {
+    /// The time of the takeover.
+    pub(crate) unix_ms: u64,
+    pub(crate) due: Instant,
+    /// The next slot of the table.
+    pub(crate) next: u32,
+}
+
 /// What only this shard has.
 pub(crate) struct State {
     pub(crate) table: Table,
     /// How many shards there were when the table began.
     pub(crate) shards: usize,
     pub(crate) revalidation: Revalidation,
+    pub(crate) takeover_scans: PerGroup<Option<TakeoverScan>>,
     /// When the fast path forgot when it saw each flow last: with another generation of the configuration.
     pub(crate) forgotten_at: Instant,
     pub(crate) migration: Migration,
@@ -85,6 +95,7 @@ impl State {
             table: Table::new(share(plan.limits.max_sessions, shards), hasher(1)).warmed_up(),
             shards,
             revalidation: Revalidation::default(),
+            takeover_scans: PerGroup::default(),
             forgotten_at: Instant::START,
             migration: Migration::default(),
             fragments: Fragments::new(FRAGMENTS, hasher(2)),

@@ -27,6 +27,7 @@ use crate::peers::{InheritedPeers, Peers};
 use crate::state::multicast::Multicast;
 use crate::state::punt::PuntPath;
 use crate::state::steering::Steering;
+use crate::stats::flow_records::RecordSelection;
 
 /// Shared by workers, handle and neighbour actor.
 pub struct Shared {
@@ -40,6 +41,8 @@ pub struct Shared {
     pub routing: ArcSwap<Routing>,
     /// The multicast FIB.
     pub multicast: Multicast,
+    /// The session records that are exported.
+    pub(crate) recorded: ArcSwap<RecordSelection>,
     /// The paths to peers, as the first shard last published them.
     pub peers: ArcSwap<Peers>,
     /// Tells this start from all others, for peers.
@@ -94,6 +97,7 @@ impl Shared {
             neighbors: ArcSwap::default(),
             routing: ArcSwap::default(),
             multicast: Multicast::default(),
+            recorded: ArcSwap::default(),
             peers: ArcSwap::default(),
             boot: rand::random(),
             clock_lead_ms: AtomicU64::new(0),

@@ -8,6 +8,9 @@ use core::time::Duration;
 
 use types::{DropCounters, Durations};
 
+use crate::stats::flow_records::RecordQueue;
+use crate::stats::hits::Hits;
+use crate::stats::recent_drops::RecentDrops;
 use crate::stats::sessions::SessionStats;
 
 /// So many nanoseconds of a sum become seconds at once.
@@ -88,12 +91,22 @@ pub struct InterfaceCounters {
     pub tx_drops: Counter,
 }
 
+/// What one worker records about its decisions.
+#[derive(Debug, Default)]
+pub(crate) struct FlowLog {
+    pub(crate) hits: Hits,
+    pub(crate) drops: RecentDrops,
+    pub(crate) queue: RecordQueue,
+}
+
 /// One worker; has cache lines of its own.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct WorkerCounters {
     /// Why packets ended.
     pub drops: DropCounters,
+    /// Readers hold this lock only for a copy or a swap.
+    pub(crate) flow_log: parking_lot::Mutex<FlowLog>,
     /// Frames processed, those handed over by other workers included.
     pub packets: Counter,
     /// Packets of sessions that were sent on.

@@ -1,5 +1,9 @@
 //! Counters and histograms of the workers.
 
 pub mod counters;
+pub mod flow_records;
+pub mod hits;
+pub mod ipfix;
 pub(crate) mod orphans;
+pub mod recent_drops;
 pub mod sessions;

@@ -50,6 +50,7 @@ words! {
         Replaced "replaced" "The peer has begun another one in its place.",
         Failover "failover" "The other node had given its port to another one.",
         Evicted "evicted" "A new session needed its slot or its port.",
+        Deleted "deleted" "An operator deleted it.",
     }
 }
 

@@ -7,7 +7,9 @@ use tokio::sync::oneshot;
 use types::{Instant, SessionChange, SessionId, ShardSet};
 
 use crate::model::plan::Topology;
+use crate::model::trace::{Trace, TraceQuery};
 use crate::neighbors::table::NeighborKey;
+use crate::shard::flows::Deletion;
 use crate::shard::reader::{SessionRow, Volumes};
 use crate::shard::replicate::{RepairCounts, TableReport};
 use crate::worker::ports::PortLayout;
@@ -67,6 +69,10 @@ pub(crate) enum Command {
         /// Where to: what was found, and where to go on.
         reply: oneshot::Sender<(Vec<Held>, Option<u32>)>,
     },
+    /// Evaluates a flow, if this worker owns it.
+    Trace(TraceQuery, oneshot::Sender<Option<Trace>>),
+    /// Ends sessions.
+    Delete(Vec<SessionId>, oneshot::Sender<Deletion>),
     /// Differences to what the cluster agreed on.
     Repair {
         /// The differences.

@@ -203,6 +203,14 @@ impl Worker {
             } => {
                 let _unwanted = reply.send(self.shard.reader().held(&shards, from));
             }
+            Command::Trace(query, reply) => {
+                let _unwanted = reply.send(self.shard.trace(&query, &mut self.io));
+            }
+            Command::Delete(sessions, reply) => {
+                let result = self.shard.delete(&sessions, &mut self.io);
+                self.io.flush();
+                let _unwanted = reply.send(result);
+            }
             Command::Repair { repairs, reply } => {
                 let _unwanted = reply.send(self.shard.repair(&repairs, &mut self.io));
             }

@@ -40,7 +40,7 @@ fn each_session_ends_for_one_reason() {
     let session_stats = &bench.counters[0].session_stats;
     assert_eq!(
         Ending::ALL.map(|it| session_stats.ended(it)),
-        [1, 1, 1, 0, 0, 0, 0]
+        [1, 1, 1, 0, 0, 0, 0, 0]
     );
     assert_eq!(session_stats.spans().sum, Duration::from_hours(9));
 }

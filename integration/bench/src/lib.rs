@@ -41,6 +41,7 @@ pub use failover::FailoverArgs;
 pub use fast_path::api::ApiArgs;
 pub use fast_path::gateway::GatewayArgs;
 pub use fast_path::ports::PortsArgs;
+pub use fast_path::records::SessionRecordsArgs;
 pub use fast_path::setup::SessionSetupArgs;
 pub use fast_path::svr::SvrArgs;
 pub use fib::FibArgs;
@@ -109,6 +110,8 @@ pub enum BenchCommand {
     Replication(ReplicationArgs),
     /// Single-core session setup rate, compared with conntrack, NAT and conntrackd.
     SessionSetup(SessionSetupArgs),
+    /// Session setup rate with session records, compared with none.
+    SessionRecords(SessionRecordsArgs),
     /// SVR forwarding and recovery, compared with plain forwarding and a kernel tunnel.
     Svr(SvrArgs),
     /// Packet loss in a planned switchover, compared with keepalived and conntrackd.
@@ -142,6 +145,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Ports(args)) => fast_path::ports::run(args),
         LabCommand::Bench(BenchCommand::Raft(args)) => raft::run(args),
         LabCommand::Bench(BenchCommand::Replication(args)) => replication::run(args),
+        LabCommand::Bench(BenchCommand::SessionRecords(args)) => fast_path::records::run(args),
         LabCommand::Bench(BenchCommand::SessionSetup(args)) => fast_path::setup::run(args),
         LabCommand::Bench(BenchCommand::Svr(args)) => fast_path::svr::run(args),
         LabCommand::Bench(BenchCommand::Switchover(args)) => switchover::run(args),

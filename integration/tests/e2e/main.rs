@@ -11,6 +11,7 @@ mod dual_router;
 mod elections;
 mod fabric;
 mod failover;
+mod flows;
 mod follower;
 mod forwarding;
 mod freeze;
@@ -59,6 +60,7 @@ const SUITES: &[Suite] = &[
     ("fabric", fabric::CASES),
     ("failover", failover::CASES),
     ("timeline", timeline::CASES),
+    ("flows", flows::CASES),
     ("follower", follower::CASES),
     ("forwarding", forwarding::CASES),
     ("freeze", freeze::CASES),

@@ -4,12 +4,14 @@
 
 mod dhcp;
 mod doctor;
+mod flows_api;
 mod frr;
 mod gateway;
 mod observe;
 mod onlookers;
 mod peers;
 mod protocols;
+mod session_records;
 mod svr_encryption;
 mod svr_peers;
 
@@ -55,9 +57,11 @@ const SUITES: &[Suite] = &[
     ("multi_wan", gateway::multi_wan::CASES),
     ("multicast", gateway::multicast::CASES),
     ("nat", gateway::nat::CASES),
+    ("session_records", session_records::CASES),
     ("uplinks", gateway::uplinks::CASES),
     ("trunks", gateway::trunks::CASES),
     ("link_layer", gateway::link_layer::CASES),
+    ("flows_api", flows_api::CASES),
     ("doctor", doctor::CASES),
     ("local_services", gateway::local_services::CASES),
     ("frr", frr::CASES),

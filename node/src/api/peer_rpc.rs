@@ -66,6 +66,10 @@ async fn handle_request(ctx: &Api, question: Request, place: &NodeSlot) -> Optio
                 .install(snapshot, ctx.view.clock.now());
             encode(())
         }
+        Request::DeleteSessions(ids) => {
+            let result = ctx.view.data_plane.flows().delete(&ids).await.ok()?;
+            encode((result.deleted, result.replicas))
+        }
         Request::Journal(known) => encode(beyond(&known)),
         Request::JournalInWords(known) => encode(
             beyond(&known)

@@ -6,5 +6,6 @@ pub(crate) mod drill;
 pub(crate) mod force_quorum;
 pub(crate) mod maintenance;
 pub(crate) mod routing;
+pub(crate) mod sessions;
 pub(crate) mod switchover;
 pub(crate) mod upgrade;

@@ -39,6 +39,8 @@ pub(crate) enum Request {
     Applied(types::Revision),
     /// The sender's multicast memberships and routes: `()`.
     Multicast(multicast::Snapshot),
+    /// Ends those of these sessions that the peer owns: their number, and the IDs of which it has a copy.
+    DeleteSessions(Vec<types::SessionId>),
 }
 
 impl Request {

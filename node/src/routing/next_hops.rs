@@ -47,18 +47,7 @@ impl Monitor {
         router: &Router,
         node: &Node,
     ) {
-        let next_hop = |route: &routing::StaticRoute| {
-            let fib = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
-            let hop = *fib
-                .iter()
-                .find(|it| it.prefix == route.prefix.trunc())?
-                .path
-                .target()
-                .hops()
-                .first()?;
-            Some(to_hop(hop.interface, hop.gateway))
-        };
-        self.routes = intent.fixed.iter().map(next_hop).collect();
+        self.routes = intent.fixed.iter().map(|it| next_hop(intent, it)).collect();
         self.services.configure(authority, router, node);
         (self.intent, self.poll_at) = (Arc::clone(intent), None);
     }
@@ -225,6 +214,28 @@ impl Monitor {
             .chain(prefixes.map(|prefix| format!("route {prefix}")))
             .collect()
     }
+}
+
+/// `state` with the static routes of another configuration.
+pub(crate) fn with_routes_of(intent: &Intent, state: &NextHops) -> NextHops {
+    let mut live = intent.fixed.clone();
+    live.retain(|route| next_hop(intent, route).is_none_or(|it| state.is_live(it)));
+    NextHops {
+        live_routes: routing::compute(&intent.connected, &live).fib,
+        ..state.clone()
+    }
+}
+
+fn next_hop(intent: &Intent, route: &routing::StaticRoute) -> Option<Hop> {
+    let fib = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
+    let hop = *fib
+        .iter()
+        .find(|it| it.prefix == route.prefix.trunc())?
+        .path
+        .target()
+        .hops()
+        .first()?;
+    Some(to_hop(hop.interface, hop.gateway))
 }
 
 fn to_hop(interface: Giid, gateway: Option<IpAddr>) -> Hop {

@@ -99,6 +99,7 @@ pub(super) fn start(
         conditions,
         records: parts.records.reader(),
         multicast: Arc::default(),
+        record_collectors: watch::Sender::default(),
         dhcp,
         web: ops::web::Web::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),

@@ -9,6 +9,7 @@ use types::Protocol;
 
 mod clear;
 mod configure;
+mod flows;
 mod ha;
 mod members;
 mod monitoring;
@@ -20,6 +21,7 @@ mod system;
 
 pub use clear::ClearCommand;
 pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
+pub use flows::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
 pub use members::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, MachineArgs, MembersOptions, RemoveArgs,
@@ -136,6 +138,7 @@ Examples:
     #[command(after_help = "Examples:
   tandem show drops                reasons with a non-zero count
   tandem show drops --all          all reasons, with descriptions
+  tandem show drops recent         addresses and rules of the latest drops
   tandem show drops --watch 1")]
     Drops(DropsArgs),
     /// Show the running configuration in loadable form.
@@ -192,6 +195,14 @@ Examples:
   tandem show peers
   tandem show peers --json | jq '.paths[] | select(.status != \"up\")'")]
     Peers(ShowOptions),
+    /// Show services and their access rules, with hit counts.
+    #[command(
+        after_help = "Examples:\n  tandem show service\n  tandem show service web --node all"
+    )]
+    Service(NamedArgs),
+    /// Show tenants, with hit counts.
+    #[command(after_help = "Examples:\n  tandem show tenant\n  tandem show tenant guest --json")]
+    Tenant(NamedArgs),
     /// Show the paths of service-routes: uplinks, port forwards and their probes.
     #[command(after_help = "\
 Examples:
@@ -290,6 +301,7 @@ impl ShowCommand {
             Self::Fib(args) => args.options(),
             Self::Rib(args) => &args.options,
             Self::Sessions(args) => &args.options,
+            Self::Service(args) | Self::Tenant(args) => &args.options,
             Self::Drops(args) => &args.options,
             Self::Config(args) => &args.options,
             Self::Alarms(args) => &args.options,
@@ -324,8 +336,8 @@ pub struct ShowOptions {
 /// `tandem show sessions`.
 #[derive(Args, Clone, Debug)]
 pub struct SessionsArgs {
-    /// `recovery`: peer sessions and their recovery state. `top`: the ten busiest sessions.
-    #[arg(value_name = "recovery|top", value_parser = ["recovery", "top"], hide_possible_values = true)]
+    /// `recovery`: peer sessions and their recovery state. `top`: the ten busiest sessions. `records`: the export of session records.
+    #[arg(value_name = "recovery|top|records", value_parser = ["recovery", "top", "records"], hide_possible_values = true)]
     pub part: Option<String>,
     /// Sort key for `top`.
     #[arg(value_name = "bandwidth", value_parser = ["bandwidth"], hide_possible_values = true)]
@@ -340,7 +352,7 @@ pub struct SessionsArgs {
     #[arg(long, value_name = "NAME")]
     pub tenant: Option<String>,
     /// Only this protocol: tcp, udp, icmp, icmpv6, gre, esp or a number.
-    #[arg(long, value_name = "PROTOCOL", value_parser = protocol)]
+    #[arg(long, value_name = "PROTOCOL")]
     pub protocol: Option<Protocol>,
     /// Only sessions with this address on either side, translated or not.
     #[arg(long, value_name = "IP")]
@@ -367,9 +379,28 @@ pub struct ConfigArgs {
     pub options: ShowOptions,
 }
 
+/// `tandem show service` and `tandem show tenant`.
+#[derive(Args, Clone, Debug)]
+pub struct NamedArgs {
+    /// Only the entry of this name.
+    pub name: Option<String>,
+    /// Options common to all `show` commands.
+    #[command(flatten)]
+    pub options: ShowOptions,
+}
+
 /// `tandem show drops`.
 #[derive(Args, Clone, Debug)]
 pub struct DropsArgs {
+    /// `recent`: the latest dropped flows, with addresses and rules.
+    #[arg(value_name = "recent", value_parser = ["recent"], hide_possible_values = true, conflicts_with = "all")]
+    pub part: Option<String>,
+    /// With `recent`: only this source or destination.
+    #[arg(long, value_name = "IP", requires = "part")]
+    pub address: Option<String>,
+    /// With `recent`: only this drop reason.
+    #[arg(long, requires = "part")]
+    pub reason: Option<String>,
     /// Include reasons with a count of zero.
     #[arg(long)]
     pub all: bool,
@@ -398,18 +429,4 @@ pub struct ValidateArgs {
     /// Print one JSON object with the result, the problem counts and up to 1000 problems.
     #[arg(long)]
     pub json: bool,
-}
-
-fn protocol(text: &str) -> Result<Protocol, String> {
-    match text.to_ascii_lowercase().as_str() {
-        "tcp" => Ok(Protocol::TCP),
-        "udp" => Ok(Protocol::UDP),
-        "icmp" => Ok(Protocol::ICMP),
-        "gre" => Ok(Protocol(47)),
-        "esp" => Ok(Protocol(50)),
-        "icmpv6" => Ok(Protocol::ICMPV6),
-        number => number.parse().map(Protocol).map_err(|_| {
-            "expected tcp, udp, icmp, icmpv6, gre, esp or a number from 0 to 255".to_owned()
-        }),
-    }
 }

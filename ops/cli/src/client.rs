@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use proto::badge::CallMetadata;
+use proto::ops::flows_client::FlowsClient;
 use proto::ops::management_client::ManagementClient;
 use proto::ops::operator_client::OperatorClient;
 use tokio::net::UnixStream;
@@ -111,6 +112,20 @@ impl<'a> Client<'a> {
             socket, operator, ..
         } = self;
         answer(socket, AGREEMENT, call(operator)).await
+    }
+
+    /// Makes one call of the `Flows` service.
+    pub(crate) async fn flows<T, F>(
+        self,
+        call: impl FnOnce(FlowsClient<Channel>) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.ask_on(|channel| {
+            call(FlowsClient::new(channel).max_decoding_message_size(LARGEST_REPLY))
+        })
+        .await
     }
 
     /// Makes one call about the past or the alarms, and waits for its reply.

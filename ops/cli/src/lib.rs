@@ -14,6 +14,7 @@ mod args;
 mod client;
 mod configure;
 mod failure;
+mod flows;
 mod import;
 mod members;
 mod regular_file;
@@ -45,11 +46,13 @@ pub use args::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, MachineArgs, MembersOptions, RemoveArgs,
     ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
 };
+pub use args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 pub use configure::{Committed, configure, run_configure};
 pub use failure::{
     EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_PARTIAL,
     EXIT_STALE, EXIT_UNKNOWN, Failure,
 };
+pub use flows::{run_delete, run_trace, trace};
 pub use import::{ImportArgs, run_import};
 pub use members::{MembersAction, members, run_members};
 pub use regular_file::{configuration_text, text_of};

@@ -274,6 +274,23 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
         ShowCommand::Interfaces(_) => ask!(show_interfaces, ShowInterfacesRequest {}),
         ShowCommand::Peers(_) => ask!(show_peers, ShowPeersRequest {}),
         ShowCommand::ServicePath(_) => ask!(show_service_paths, ShowServicePathsRequest {}),
+        ShowCommand::Service(args) => {
+            let request = proto::ops::ShowServicesRequest {
+                limit: 0,
+                name: args.name.clone(),
+            };
+            ask!(flows: show_services, request, |it| it)
+        }
+        ShowCommand::Tenant(args) => {
+            let request = proto::ops::ShowTenantsRequest {
+                limit: 0,
+                name: args.name.clone(),
+            };
+            ask!(flows: show_tenants, request, |it| it)
+        }
+        ShowCommand::Sessions(args) if args.part.as_deref() == Some("records") => {
+            ask!(flows: show_session_records, proto::ops::ShowSessionRecordsRequest {}, |it| it)
+        }
         ShowCommand::Sessions(args) if args.part.is_some() => {
             let request = requests::sessions(args);
             let part = if request.by_peer {
@@ -299,6 +316,14 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             it,
             ospf_neighbors
         )),
+        ShowCommand::Drops(args) if args.part.is_some() => {
+            let request = proto::ops::ShowRecentDropsRequest {
+                limit: 0,
+                address: args.address.clone(),
+                reason: args.reason.clone(),
+            };
+            ask!(flows: show_recent_drops, request, |it| it)
+        }
         ShowCommand::Drops(_) => ask!(show_drops, ShowDropsRequest {}),
         ShowCommand::Config(args) => ask!(show_config, requests::config(args)),
         ShowCommand::Dhcp(_) => ask!(show_dhcp, ShowDhcpRequest {}),

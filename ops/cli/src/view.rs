@@ -7,6 +7,7 @@ mod config;
 mod dhcp;
 mod drops;
 mod fib;
+mod flows;
 mod ha;
 mod ha_drift;
 mod ha_explain;

@@ -19,10 +19,11 @@ impl Requirement {
             _ if method.starts_with("ShowConfig") || method == "CompareConfig" => {
                 Self::One(Capability::ConfigRead)
             }
+            "Trace" | "ShowServices" | "ShowTenants" => Self::One(Capability::ConfigRead),
             "CommitConfig" | "ConfirmConfig" => Self::One(Capability::ConfigWrite),
             "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "ClearBgp"
             | "SurviveCluster" | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms"
-            | "Revoke" | "Remove" | "Rotate" | "FinalizeUpgrade" => {
+            | "Revoke" | "Remove" | "Rotate" | "DeleteSessions" | "FinalizeUpgrade" => {
                 Self::One(Capability::Provisioning)
             }
             "QueryStats" | "ClearStats" => Self::Nothing,
@@ -62,6 +63,7 @@ mod tests {
     fn who_has_no_role_may_look_at_the_state_and_no_more() {
         let schemas = [
             include_str!("../../../proto/schema/ops.proto"),
+            include_str!("../../../proto/schema/flows.proto"),
             include_str!("../../../proto/schema/members.proto"),
             include_str!("../../../proto/schema/management.proto"),
         ];

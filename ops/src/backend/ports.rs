@@ -125,6 +125,11 @@ pub trait Node: Send + Sync + 'static {
     fn members_port(&self) -> Option<&dyn MembersPort> {
         None
     }
+    /// Flow diagnostics; `None` without a data plane.
+    fn flows_port(&self) -> Option<&dyn super::flows::FlowsPort> {
+        None
+    }
+
     /// The past, the alarms and who may do what; `None` where nothing is kept and everybody may do everything.
     fn management_port(&self) -> Option<&dyn ManagementPort> {
         None

@@ -2,6 +2,7 @@
 
 use http_body_util::Full;
 use proto::badge::CallMetadata;
+use proto::ops::flows_server::FlowsServer;
 use proto::ops::management_server::ManagementServer;
 use proto::ops::members_server::MembersServer;
 use proto::ops::operator_server::OperatorServer;
@@ -187,6 +188,7 @@ fn routes(place: &NodeSlot) -> Routes {
         place: place.clone(),
     };
     Routes::new(OperatorServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
+        .add_service(FlowsServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
         .add_service(ManagementServer::new(api()))
         .add_service(MembersServer::new(MembersApi {
             place: place.clone(),

@@ -33,6 +33,7 @@ kinds! {
     SESSIONS_CREATED: "tandem.session.created", Counter, "{session}", "Sessions created on this node.";
     SESSIONS_CLOSED: "tandem.session.closed", Counter, "{session}", "Sessions ended by this node; error.type is absent if both ends closed normally.";
     SESSIONS_MODIFIED: "tandem.session.modified", Counter, "{session}", "Sessions modified by revalidation.";
+    SESSION_RECORDS_LOST: "tandem.session.records.lost", Counter, "{record}", "Session records lost in the data plane, to the rate limit of denials, or on the way to a collector.";
     SESSION_SETUP: "tandem.session.setup.duration", Histogram, "s", "Time from receiving a first packet to forwarding or rejecting it.";
     SESSION_LIFE: "tandem.session.duration", Histogram, "s", "Lifetime of ended sessions, including idle time.";
     SESSION_TABLE_USAGE: "tandem.session.table.usage", UpDown, "{session}", "Session table entries in use.";

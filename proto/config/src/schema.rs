@@ -33,6 +33,7 @@ pub mod router;
 pub mod router_advertisement;
 pub mod routing;
 pub mod service_path;
+pub mod session_records;
 pub mod sessions;
 pub mod telemetry;
 

@@ -19,6 +19,7 @@ mod router;
 mod router_advertisement;
 mod routing;
 mod service_path;
+mod session_records;
 mod telemetry;
 
 use crate::problem::Problem;
@@ -45,6 +46,7 @@ pub use router::{
 };
 pub use router_advertisement::{RouterAdvertisement, RouterPreference};
 pub use service_path::{FailureTrigger, ProbeProfile, Reachability, RouteOptions};
+pub use session_records::{RecordCollector, RecordFormat, RecordTransport, SessionRecords};
 pub use telemetry::{Collector, OtlpCompression, OtlpProtocol};
 
 pub use routing::{

@@ -28,6 +28,7 @@ mod router_advertisement;
 mod service;
 mod service_path;
 mod service_route;
+mod session_records;
 mod static_route;
 mod telemetry;
 mod tenant;
@@ -124,6 +125,7 @@ impl Candidate {
 /// Values against each other.
 fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut Findings) {
     tenant::check(authority, routers, findings);
+    session_records::check(authority, findings);
     service::check(authority, findings);
     multicast::check(authority, routers, findings);
     peer::check_securities(authority, findings);

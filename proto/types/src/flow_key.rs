@@ -40,6 +40,25 @@ impl Protocol {
     }
 }
 
+impl core::str::FromStr for Protocol {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.to_ascii_lowercase().as_str() {
+            "tcp" => Ok(Self::TCP),
+            "udp" => Ok(Self::UDP),
+            "icmp" => Ok(Self::ICMP),
+            "gre" => Ok(Self(47)),
+            "esp" => Ok(Self(50)),
+            "icmpv6" => Ok(Self::ICMPV6),
+            number => number
+                .parse()
+                .map(Self)
+                .map_err(|_| "expected tcp, udp, icmp, icmpv6, gre, esp or a number from 0 to 255"),
+        }
+    }
+}
+
 impl fmt::Display for Protocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {

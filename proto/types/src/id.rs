@@ -113,6 +113,14 @@ impl SessionId {
         (self.moves() < Self::MOST_MOVES).then_some(Self(self.0 & !Self::PLACE | place))
     }
 
+    /// A 64-bit hash that is the same before and after any moves.
+    pub fn flow_id(self) -> u64 {
+        let bytes = (self.0 & !Self::PLACE).to_be_bytes();
+        bytes.as_chunks().0.iter().fold(0, |hash, half| {
+            crate::digest::mix(hash) ^ u64::from_be_bytes(*half)
+        })
+    }
+
     /// Whether both are of one conversation, before or after any moves.
     pub const fn is_akin_to(self, other: Self) -> bool {
         (self.0 ^ other.0) & !Self::PLACE == 0

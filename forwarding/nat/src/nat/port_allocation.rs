@@ -58,6 +58,25 @@ impl Nat {
             .ok_or(DropReason::NatExhausted)
     }
 
+    /// Whether [`Nat::map_flow`] would find a port. Allocates none.
+    pub fn check_flow(&mut self, key: &FlowKey, external: IpAddr) -> Result<(), DropReason> {
+        let address = find(&mut self.addresses, external).ok_or(DropReason::NatNoAddress)?;
+        let Some(kind) = SpaceKind::of(key.protocol) else {
+            return address
+                .is_unused(key, 0)
+                .then_some(())
+                .ok_or(DropReason::NatConflict);
+        };
+        let space = address.space(kind);
+        let has_port = space.free() > 0
+            || space.has_sessions_of(key.src)
+            || (0..PROBES).any(|_| {
+                let port = address.space(kind).any_granted(&mut self.random);
+                port.is_some_and(|it| address.is_unused(key, it))
+            });
+        has_port.then_some(()).ok_or(DropReason::NatExhausted)
+    }
+
     /// Maps a new session to `outside`, unless another inside endpoint may be using that for the same destination.
     pub fn map_flow_to(&mut self, key: &FlowKey, outside: Endpoint, now: Instant) -> bool {
         find(&mut self.addresses, outside.ip).is_some_and(|it| it.is_unused(key, outside.port))

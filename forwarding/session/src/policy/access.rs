@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use types::Name;
 
 use super::input::{AccessRule, Scope};
+use super::rule::Rule;
 use super::tenants::{covers, depth};
 
 /// A service's access rules, the most specific first, and what holds when none of them fits.
@@ -33,11 +34,26 @@ impl Access {
         }
     }
 
+    /// The position in [`Access::named`] of the rule that decides.
+    pub(super) fn position(&self, tenant: Option<&Name>, source: IpAddr) -> usize {
+        self.rules
+            .iter()
+            .position(|rule| fits(rule, tenant, source))
+            .unwrap_or(self.rules.len())
+    }
+
+    /// The rules in order of precedence, with the default last.
+    pub(super) fn named(&self, service: &Name) -> Vec<Rule> {
+        let rules = self.rules.iter().map(|it| Rule::of_access(service, it));
+        rules
+            .chain([Rule::of_scope(service, self.otherwise)])
+            .collect()
+    }
+
     /// Whether the sender may use the service.
     pub fn admits(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
         self.rules
-            .iter()
-            .find(|rule| fits(rule, tenant, source))
+            .get(self.position(tenant, source))
             .map_or(self.otherwise, |rule| rule.allow)
     }
 }

@@ -57,6 +57,8 @@ pub struct PathId(pub u64);
 /// A path that a flow could take.
 #[derive(Clone, Copy, Debug)]
 pub struct Egress<'a> {
+    /// The service-route; `None` if the service follows the FIB.
+    pub route: Option<&'a Name>,
     /// The next hop.
     pub hop: Hop,
     /// The destination after translation.

@@ -13,11 +13,13 @@ use types::{Endpoint, Name, Protocol};
 
 use super::access::Access;
 use super::input::{Route, ServiceInput, Transport, TransportEnforcement};
+use super::rule::Rule;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Service {
     pub(crate) name: Name,
-    pub(crate) access: Access,
+    access: Access,
+    pub(crate) rules: Vec<Rule>,
     pub(crate) source_nat: bool,
     pub(crate) route: Route,
     pub(crate) enforcement: TransportEnforcement,
@@ -55,6 +57,10 @@ impl FromIterator<Candidate> for Candidates {
 }
 
 impl Service {
+    pub(crate) fn rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&Rule> {
+        self.rules.get(self.access.position(tenant, source))
+    }
+
     fn is_forward(&self) -> bool {
         matches!(&self.route, Route::Hops(routes) if routes.has_target())
     }
@@ -89,6 +95,11 @@ impl Services {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Service> {
         self.entries.iter()
+    }
+
+    pub(crate) fn named(&self, name: &Name) -> Option<&Service> {
+        self.entries
+            .get(self.entries.binary_search_by(|it| it.name.cmp(name)).ok()?)
     }
 
     pub(crate) fn find(
@@ -154,9 +165,11 @@ fn own_candidates(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Candidat
 }
 
 fn compile(input: ServiceInput) -> Service {
+    let access = Access::new(input.access, input.scope);
     Service {
+        rules: access.named(&input.name),
         name: input.name,
-        access: Access::new(input.access, input.scope),
+        access,
         source_nat: input.source_nat,
         route: input.route,
         enforcement: input.enforcement,

@@ -100,6 +100,14 @@ impl Table {
         found
     }
 
+    /// Whether [`Table::victim`] would find a session. The next search starts where this one did.
+    pub fn has_victim(&mut self, key: &FlowKey, shortage: Shortage, now: Instant) -> bool {
+        let cursors = *self.scans.0;
+        let found = self.victim(key, shortage, now).is_some();
+        *self.scans.0 = cursors;
+        found
+    }
+
     fn scan(&mut self, key: &FlowKey, shortage: Shortage, is_favoured: bool) -> Option<&mut Scan> {
         let [hash, ..] = match shortage {
             Shortage::Table => 0,

@@ -24,7 +24,19 @@ impl Table {
         now: Instant,
         limit: usize,
         gone: &mut Vec<SessionRecord>,
+        seen: impl FnMut(&Session) -> Option<Instant>,
+    ) -> bool {
+        self.expire_with(now, limit, gone, seen, |_| ())
+    }
+
+    /// [`Table::expire`], which passes each session to `ending` before it is removed.
+    pub fn expire_with(
+        &mut self,
+        now: Instant,
+        limit: usize,
+        gone: &mut Vec<SessionRecord>,
         mut seen: impl FnMut(&Session) -> Option<Instant>,
+        mut ending: impl FnMut(&Session),
     ) -> bool {
         for _ in 0..limit {
             let Some(place) = self.wheel.next_due(now) else {
@@ -49,6 +61,7 @@ impl Table {
             if deadline > now || !ownership.is_running {
                 self.wheel.arm(place, deadline, now);
             } else {
+                ending(session);
                 gone.extend(self.remove(Slot(place)));
             }
         }

@@ -326,7 +326,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         if topology.own(context.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
-        let verdict = topology.plan.policy.classify(from, context)?;
+        let verdict = topology
+            .plan
+            .policy
+            .classify(from, context)
+            .inspect_err(|reason| self.env.log_drop(from, context, *reason))?;
         let is_meant = word.attributes.service == Some(verdict.service.as_str());
         if is_meant && self.encrypts(verdict.service) != word.attributes.encrypted {
             return Err(DropReason::EncryptionMismatch);

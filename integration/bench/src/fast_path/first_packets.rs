@@ -37,9 +37,17 @@ pub(super) struct Opening {
 impl Opening {
     /// Returns when packets get through.
     pub(super) fn start(router: Router, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
+        Self::start_with(|network| Running::start(router, network, sandbox), clock)
+    }
+
+    /// The same with the router that `start` runs.
+    pub(super) fn start_with(
+        start: impl FnOnce(&Single) -> anyhow::Result<Running>,
+        clock: Clock,
+    ) -> anyhow::Result<Self> {
         let network = Single::build()?;
         let carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
-        let mut running = Running::start(router, &network, sandbox)?;
+        let mut running = start(&network)?;
         let mut offer = Offer::new(&network.generator, ends(&network)?, 64, &[LENGTH])?;
         begin(&mut offer, &carousel, &mut running, clock)?;
         Ok(Self {

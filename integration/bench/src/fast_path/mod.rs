@@ -14,6 +14,7 @@ pub(super) mod gateway;
 mod interleave;
 pub(super) mod ports;
 mod rate;
+pub(super) mod records;
 mod routers;
 pub(super) mod setup;
 pub(super) mod svr;

@@ -211,7 +211,7 @@ fn check_time_on_trial(commit: &Commit, known: &ControlState) -> Result<(), ApiE
 }
 
 /// The text that `lines` make of `tree`. A line is named by its number: it may hold a secret.
-fn edited(mut tree: Candidate, lines: &[String]) -> Result<String, ApiError> {
+pub(crate) fn edited(mut tree: Candidate, lines: &[String]) -> Result<String, ApiError> {
     if lines.len() > LISTED {
         return Err(refused(&format!(
             "more than {LISTED} edits are too many: send the whole text"

@@ -49,6 +49,7 @@ pub(super) fn of_sessions(ctx: &NodeView) -> Vec<Measure> {
         ("port_collision", counts.collisions),
     ];
     all.extend(kinds::SESSION_ERRORS.by(&[], ERROR, errors));
+    all.extend(kinds::SESSION_RECORDS_LOST.by(&[], ERROR, lost_records(ctx)));
     let active = ctx.records.shares.borrow().transports;
     for (transport, active) in Transport::ALL.into_iter().zip(active) {
         let by = [(TRANSPORT, transport.as_str())];
@@ -75,6 +76,18 @@ pub(super) fn of_sessions(ctx: &NodeView) -> Vec<Measure> {
     let modified = Modification::ALL.map(|how| (how.as_str(), summed(&|it| it.modified(how))));
     all.extend(kinds::SESSIONS_MODIFIED.by(&[], "reason", modified));
     all
+}
+
+fn lost_records(ctx: &NodeView) -> [(&'static str, u64); 3] {
+    let export = crate::status::flows::answer_session_records(ctx);
+    [
+        ("queue_full", export.overflowed),
+        ("rate_limit", export.suppressed),
+        (
+            "collector",
+            export.collectors.iter().map(|it| it.lost).sum(),
+        ),
+    ]
 }
 
 /// Of all session processors.

@@ -14,6 +14,7 @@ use crate::args::{
     ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions, ShowCommand,
 };
 use crate::configure::{Committed, configure};
+use crate::flows::{delete_sessions, trace};
 use crate::request::request;
 use crate::show::show_each;
 
@@ -40,7 +41,7 @@ pub(super) enum Verb {
     Request(RequestCommand),
     /// Reset counters or protocol state.
     #[command(subcommand)]
-    Clear(ClearCommand),
+    Clear(Clear),
     /// Enter configuration mode, or set one value: config authority tenant guest.
     #[command(alias = "configure")]
     Config(Words),
@@ -52,6 +53,8 @@ pub(super) enum Verb {
     Move(Words),
     /// Validate the candidate on both nodes and show its impact: validate.
     Validate(CommitOptions),
+    /// Show what happens to a flow: trace 192.0.2.100 203.0.113.10 port 443 candidate.
+    Trace(crate::args::TraceArgs),
     /// Make the candidate the running configuration: commit confirmed 5 comment "new provider".
     Commit(CommitOptions),
     /// Confirm a commit to cancel its automatic rollback: confirm.
@@ -134,6 +137,14 @@ pub(super) enum Verb {
     Help,
 }
 
+#[derive(Debug, Subcommand)]
+pub(super) enum Clear {
+    /// Delete sessions on both nodes, like delete sessions: clear sessions service web.
+    Sessions(crate::args::DeleteSessionsArgs),
+    #[command(flatten)]
+    Request(ClearCommand),
+}
+
 impl Shell {
     /// Does what the words of `line` say.
     pub(super) async fn follow(&mut self, line: &Line) -> Outcome {
@@ -152,7 +163,16 @@ impl Shell {
     /// The command, or the help that was asked for.
     fn verb(&self, line: &Line) -> Result<Result<Verb, String>, LineError> {
         let table = Verb::command();
-        let reading = ParsedLine::of(&table, &line.words);
+        let mut words = line.words.clone();
+        // In configuration mode, `delete sessions` removes a router's block of that name.
+        if let [verb, object, ..] = words.as_mut_slice()
+            && self.context.is_empty()
+            && verb.eq_ignore_ascii_case("delete")
+            && object.eq_ignore_ascii_case("sessions")
+        {
+            "clear".clone_into(verb);
+        }
+        let reading = ParsedLine::of(&table, &words);
         if reading.command.get_name().is_empty() {
             let items = self
                 .context
@@ -183,7 +203,7 @@ impl Shell {
             Err(help) if help.kind() == ErrorKind::DisplayHelp => {
                 Ok(Err(help.render().to_string()))
             }
-            Err(error) => Err(reading.misread(&table, &line.words, &error).into()),
+            Err(error) => Err(reading.misread(&table, &words, &error).into()),
         }
     }
 
@@ -194,7 +214,7 @@ impl Shell {
                 .await
                 .map(|(page, exit)| Committed { exit, page })?),
             Verb::Request(command) => Ok(request(&command).await?.into()),
-            Verb::Clear(command) => Ok(request(&command.into()).await?.into()),
+            Verb::Clear(Clear::Request(command)) => Ok(request(&command.into()).await?.into()),
             Verb::Config(_) => {
                 self.enter(config::edit::Path::default(), &line.words, 1)
                     .await
@@ -209,6 +229,12 @@ impl Shell {
                 })
                 .await
             }
+            Verb::Trace(args) if args.candidate => {
+                let draft = config::render(&self.draft().await?.candidate);
+                Ok(trace(&args, Some(draft)).await?.into())
+            }
+            Verb::Trace(args) => Ok(trace(&args, None).await?.into()),
+            Verb::Clear(Clear::Sessions(args)) => Ok(delete_sessions(&args).await?),
             Verb::Commit(how) => self.commit(how).await,
             Verb::Confirm(options) => Ok(configure(&ConfigureCommand::Confirm(options)).await?),
             Verb::Rollback { back, how } => {

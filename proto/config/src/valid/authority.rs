@@ -29,6 +29,8 @@ pub struct Authority {
     pub shelves: Vec<Shelf>,
     /// What the web page shows under "Reports".
     pub reports: Vec<super::Report>,
+    /// The export of session records.
+    pub session_records: super::SessionRecords,
     /// Who may do what.
     pub access: Access,
 }

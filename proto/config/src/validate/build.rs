@@ -15,6 +15,7 @@ mod router;
 mod router_advertisement;
 mod routing;
 mod service_path;
+mod session_records;
 mod sessions;
 mod telemetry;
 

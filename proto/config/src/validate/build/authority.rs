@@ -43,6 +43,7 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
         session_recovery: peer::recovery(block)?,
         shelves: monitoring::shelves(block)?,
         reports: super::api::reports(block)?,
+        session_records: super::session_records::session_records(block)?,
         access: access::access(block)?,
     })
 }

@@ -1,0 +1,145 @@
+//! Traces flows, deletes sessions, and reads the workers' logs of their decisions.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use types::{DropReason, SessionId};
+
+use crate::control::context::Context;
+use crate::model::error::Stopped;
+use crate::model::trace::{NextHopState, Trace, TraceQuery};
+use crate::shard::flows::Deletion;
+use crate::stats::flow_records::{FlowRecord, RecordLosses, RecordSelection};
+use crate::stats::hits::Hits;
+use crate::stats::recent_drops::RecentDrop;
+use crate::worker::command::Command;
+
+/// Sessions in one command, so that packets wait for less than a millisecond.
+const DELETIONS: usize = 256;
+/// Pauses while a next hop is resolved. Together they cover the three solicitations of RFC 4861 §7.2.2.
+const RESOLUTION_PAUSES_MS: [u64; 7] = [5, 20, 75, 400, 600, 1_000, 900];
+
+/// Explains and manages flows.
+#[derive(Clone, Copy)]
+pub struct FlowsHandle<'a>(pub(super) &'a Context);
+
+impl FlowsHandle<'_> {
+    /// Evaluates the first packet of a flow. Waits up to three seconds for an unknown next hop.
+    pub async fn trace(self, query: &TraceQuery) -> Result<Trace, Stopped> {
+        let mut pauses = RESOLUTION_PAUSES_MS.into_iter();
+        loop {
+            let trace = self.ask_owner(query).await?;
+            match (trace, pauses.next()) {
+                // No shard claims the flow if a commit moves it between two of their answers.
+                (
+                    None
+                    | Some(Trace {
+                        next_hop: Some((_, NextHopState::Resolving)),
+                        ..
+                    }),
+                    Some(pause),
+                ) => {
+                    tokio::time::sleep(Duration::from_millis(pause)).await;
+                }
+                (Some(mut trace), _) => {
+                    if let Some((ip, NextHopState::Resolving)) = trace.next_hop {
+                        trace.next_hop = Some((ip, NextHopState::Unreachable));
+                        trace.drop = Some(DropReason::NeighborUnreachable);
+                    }
+                    return Ok(trace);
+                }
+                (None, None) => return Err(Stopped),
+            }
+        }
+    }
+
+    async fn ask_owner(self, query: &TraceQuery) -> Result<Option<Trace>, Stopped> {
+        let _no_resharding = self.0.moving.read().await;
+        let mut answers = Vec::new();
+        for worker in &self.0.pool.load_full().workers {
+            let (reply, answer) = oneshot::channel();
+            worker.send(Command::Trace(query.clone(), reply)).await?;
+            answers.extend(answer.await.map_err(|_| Stopped)?);
+        }
+        Ok(answers.into_iter().max_by_key(|it| it.session))
+    }
+
+    /// Ends those of `sessions` that this node owns, also on the fast path.
+    pub async fn delete(self, sessions: &[SessionId]) -> Result<Deletion, Stopped> {
+        let _no_resharding = self.0.moving.read().await;
+        let mut total = Deletion::default();
+        for worker in &self.0.pool.load_full().workers {
+            for chunk in sessions.chunks(DELETIONS) {
+                let (reply, answer) = oneshot::channel();
+                worker.send(Command::Delete(chunk.to_vec(), reply)).await?;
+                let part = answer.await.map_err(|_| Stopped)?;
+                total.deleted += part.deleted;
+                total.replicas.extend(part.replicas);
+            }
+        }
+        Ok(total)
+    }
+
+    /// The running policy.
+    pub fn policy(self) -> Arc<session::Policy> {
+        Arc::clone(&self.0.live.load().topology.plan.policy)
+    }
+
+    /// The hit counts of all workers.
+    pub fn hits(self) -> Hits {
+        let mut total = Hits::default();
+        for counters in self.0.pool.load().counters() {
+            let copy = counters.flow_log.lock().hits.clone();
+            total.merge(&copy);
+        }
+        total
+    }
+
+    /// The recent drops of all workers, newest first.
+    pub fn recent_drops(self) -> Vec<RecentDrop> {
+        let pool = self.0.pool.load();
+        let mut all: Vec<_> = pool
+            .counters()
+            .flat_map(|it| it.flow_log.lock().drops.list())
+            .collect();
+        all.sort_by_key(|it| (it.identity(), Reverse(it.unix_ms)));
+        all.dedup_by(|older, newest| {
+            let is_same = older.identity() == newest.identity();
+            if is_same {
+                newest.packets += older.packets;
+            }
+            is_same
+        });
+        all.sort_by_key(|it| Reverse(it.unix_ms));
+        all
+    }
+
+    /// Selects the session records that the workers produce.
+    pub fn select_records(self, selection: RecordSelection) {
+        self.0.shared.recorded.store(Arc::new(selection));
+    }
+
+    /// Passes each worker's records to `export`. The worker gets `spare` in exchange, so it waits only for a swap.
+    pub fn drain_records(self, spare: &mut Vec<FlowRecord>, mut export: impl FnMut(&[FlowRecord])) {
+        for counters in self.0.pool.load_full().counters() {
+            std::mem::swap(&mut counters.flow_log.lock().queue.records, spare);
+            if !spare.is_empty() {
+                export(spare);
+                spare.clear();
+            }
+        }
+    }
+
+    /// Records that the workers could not queue.
+    pub fn record_losses(self) -> RecordLosses {
+        let mut total = RecordLosses::default();
+        for counters in self.0.pool.load().counters() {
+            let losses = counters.flow_log.lock().queue.losses;
+            total.overflowed += losses.overflowed;
+            total.suppressed += losses.suppressed;
+        }
+        total
+    }
+}

@@ -1,0 +1,377 @@
+//! Evaluates a first packet with the pipeline's own checks, without opening a session.
+
+use session::{Hit, Route, Shortage, Verdict};
+use types::{DropReason, Endpoint, FlowKey, Hop, Protocol};
+use wire::packet::{Frame, parse};
+use wire::{IpPacket, Payload};
+
+use super::Pipeline;
+use super::classify::answers;
+use super::decision::{SessionPath, ingress};
+use super::ingress::check_addresses;
+use crate::model::plan::{Interface, Own, OwnRole, Topology};
+use crate::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
+use crate::neighbors::table::NeighborKey;
+use crate::state::env::Env;
+use crate::state::outbox::Outbox;
+use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict};
+use crate::state::steering::Arrival;
+
+/// The length of [`Trace::allowing_rules`].
+const LISTED_RULES: usize = 5;
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// `None` if another shard owns the flow. The environment has the candidate, if the query has one.
+    pub(crate) fn trace(&mut self, query: &TraceQuery, running: &Topology) -> Option<Trace> {
+        let (env, key) = (self.env, &query.key);
+        let Some(interface) = env.trace_ingress(query) else {
+            return Some(Trace::default());
+        };
+        let known = self.state.table.lookup(key);
+        if known.is_none() && !self.owns_new_flow(interface, key) {
+            return None;
+        }
+        let policy = &env.topology.plan.policy;
+        let mut trace = Trace {
+            ingress: Some(interface.plan.name.clone()),
+            tenant: policy.tenant(&ingress(interface), key.src.ip).cloned(),
+            is_interface_tenant: interface.plan.tenant.is_some(),
+            is_standby: !env.parts.forwards() || self.begins_elsewhere(interface, key),
+            session: known.and_then(|hit| Some(self.state.table.get(hit.slot)?.id())),
+            ..Trace::default()
+        };
+        let own = env.topology.own(key.dst.ip);
+        let hop = match (known.filter(|_| query.candidate.is_none()), own) {
+            (Some(hit), _) => self.trace_session(interface, hit, &mut trace),
+            (None, Some(own)) if !self.has_inside(interface, key) && !policy.is_forwarded(key) => {
+                let drop = env.trace_local(interface, key, own).err();
+                return Some(Trace {
+                    drop,
+                    is_local: true,
+                    ..trace
+                });
+            }
+            (None, _) => self.trace_transit(interface, key, &mut trace),
+        };
+        trace.drop = hop
+            .and_then(|hop| self.trace_hop(hop, running, &mut trace))
+            .err();
+        Some(trace)
+    }
+
+    fn owns_new_flow(&self, interface: &Interface, key: &FlowKey) -> bool {
+        let steering = &self.env.shared.steering;
+        let owner = match self.env.decide(interface, key).and_then(|it| it.path) {
+            Ok(SessionPath {
+                destination: dst, ..
+            }) if dst != key.dst => steering.shard(&FlowKey { dst, ..*key }, Arrival::Inside),
+            Ok(_) | Err(_) => steering.shard(key, self.arrival(interface, key)),
+        };
+        owner == self.env.index
+    }
+
+    /// The next hop of an existing session, and whether it is live.
+    fn trace_session(
+        &self,
+        interface: &Interface,
+        hit: Hit,
+        trace: &mut Trace,
+    ) -> Result<(Hop, bool), DropReason> {
+        self.check_side(hit, interface)?;
+        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let (key, leaving) = (session.key(hit.direction), session.outgoing(hit.direction));
+        trace.service = Some(session.service().clone());
+        if hit.direction == types::Direction::Forward
+            && let Ok(decision) = self.env.decide_for(interface, &key, Some(session))
+        {
+            trace.rule = Some(decision.verdict.rule.text.clone());
+            trace.route = self.env.trace_route(&decision.verdict, &key, Some(session));
+        }
+        if let Some(peered) = session.peered() {
+            trace.route = Some(TraceRoute::Peer(peered.peering.peer.clone()));
+        } else {
+            trace.nat_source = (leaving.src != key.src).then_some(leaving.src.ip);
+            trace.nat_destination = (leaving.dst != key.dst).then_some(leaving.dst);
+        }
+        let hop = session.hop(hit.direction);
+        Ok((hop, self.env.routing.next_hops.is_live(hop)))
+    }
+
+    /// The same for a new session. The checks have the order of [`Pipeline::open`].
+    fn trace_transit(
+        &mut self,
+        interface: &Interface,
+        key: &FlowKey,
+        trace: &mut Trace,
+    ) -> Result<(Hop, bool), DropReason> {
+        let (env, policy) = (self.env, &self.env.topology.plan.policy);
+        if key.protocol == Protocol::VRRP {
+            return Err(DropReason::UnsupportedProtocol);
+        }
+        check_addresses(key.src.ip, key.dst.ip)?;
+        if env.topology.own(key.src.ip).is_some() {
+            return Err(DropReason::MartianSource);
+        }
+        let found = policy.lookup(&ingress(interface), &env.classified(key));
+        trace.service = found.service.cloned();
+        trace.rule = found.rule.map(|it| it.text.clone());
+        let rules = found.service.into_iter().flat_map(|it| policy.rules(it));
+        trace.allowing_rules = rules
+            .filter(|it| it.allows)
+            .take(LISTED_RULES)
+            .map(|it| it.text.clone())
+            .collect();
+        let decision = env.decide(interface, key)?;
+        if let Route::Peers(preference) = decision.verdict.route {
+            if key.protocol.is_portless() {
+                return Err(DropReason::UnsupportedProtocol);
+            }
+            self.trace_limits(key)?;
+            let wiring = self.wire_to_peer(
+                interface,
+                key,
+                preference,
+                self.encrypts(decision.verdict.service),
+            )?;
+            trace.route = wiring.peering.map(|it| TraceRoute::Peer(it.peer.clone()));
+            return Ok((wiring.hops.forward, true));
+        }
+        trace.route = env.trace_route(&decision.verdict, key, None);
+        let path = decision.path?;
+        trace.nat_source = path.external;
+        trace.nat_destination = Some(path.destination).filter(|it| *it != key.dst);
+        if trace.session.is_none() {
+            self.trace_limits(key)?;
+            self.trace_nat(key, path)?;
+        }
+        Ok((path.hops.forward, path.is_live))
+    }
+
+    fn trace_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
+        let table = &mut self.state.table;
+        match table
+            .shortage(key.src.ip)
+            .filter(|it| !table.has_victim(key, *it, self.env.now))
+        {
+            None => Ok(()),
+            Some(Shortage::Host) => Err(DropReason::HostLimit),
+            Some(Shortage::Table | Shortage::Ports(_)) => Err(DropReason::SessionTableFull),
+        }
+    }
+
+    fn trace_nat(&mut self, key: &FlowKey, path: SessionPath) -> Result<(), DropReason> {
+        let Some(external) = path.external else {
+            return Ok(());
+        };
+        let (shared, inside) = (
+            &self.env.shared,
+            FlowKey {
+                dst: path.destination,
+                ..*key
+            },
+        );
+        if !shared.steering.has_port_blocks(external) {
+            let reply = answers(&inside, Endpoint::new(external, 0));
+            let is_taken =
+                key.protocol.is_portless() && shared.steering.aliases.get(&reply).is_some();
+            return if is_taken {
+                Err(DropReason::NatConflict)
+            } else {
+                Ok(())
+            };
+        }
+        let checked = shared.nat.lock().check_flow(&inside, external);
+        if checked == Err(DropReason::NatExhausted)
+            && self
+                .state
+                .table
+                .has_victim(&inside, Shortage::Ports(external), self.env.now)
+        {
+            return Ok(());
+        }
+        checked
+    }
+
+    /// Requests an unknown MAC address, as the packet would.
+    fn trace_hop(
+        &mut self,
+        (hop, is_live): (Hop, bool),
+        running: &Topology,
+        trace: &mut Trace,
+    ) -> Result<(), DropReason> {
+        let (
+            env,
+            Hop {
+                interface,
+                neighbor: ip,
+            },
+        ) = (self.env, hop);
+        let egress = env.topology.by_giid(interface).filter(|_| !hop.is_closed());
+        let egress = egress.ok_or(DropReason::NoRoute)?;
+        trace.egress = Some(egress.plan.name.clone());
+        // A hairpinned packet does not leave.
+        if env.topology.own(ip).is_some() {
+            return Ok(());
+        }
+        trace.next_hop = Some((ip, NextHopState::Unreachable));
+        if env.routing.next_hops.links_down.contains(&interface) {
+            return Err(DropReason::EgressDown);
+        }
+        let is_known = env.neighbors.get(&NeighborKey { interface, ip }).is_some();
+        if env.shared.silent_gateways.lock().contains(&hop) || !(is_known || is_live) {
+            return Err(DropReason::NeighborUnreachable);
+        }
+        let can_ask = env.part(egress).forwards()
+            && running
+                .by_giid(interface)
+                .is_some_and(|it| it.plan.addresses == egress.plan.addresses);
+        let state = match (is_known, is_live) {
+            (true, true) => NextHopState::Resolved,
+            (true, false) => NextHopState::Failing,
+            (false, _) if can_ask => {
+                self.out
+                    .notify_neighbors(neighbor::Event::Needed { interface, ip });
+                NextHopState::Resolving
+            }
+            (false, _) => NextHopState::Unresolved,
+        };
+        trace.next_hop = Some((ip, state));
+        Ok(())
+    }
+}
+
+impl Env {
+    fn trace_ingress(&self, query: &TraceQuery) -> Option<&Interface> {
+        let mut all = self.topology.interfaces.iter();
+        if let Some(name) = &query.ingress {
+            return all.find(|it| it.plan.name == *name);
+        }
+        let back = self.route(query.key.src.ip, &query.key, |_| true);
+        back.and_then(|hop| self.topology.by_giid(hop.interface))
+            .or_else(|| all.find(|it| self.is_uplink(it.plan.giid)))
+    }
+
+    fn trace_route(
+        &self,
+        verdict: &Verdict<'_>,
+        key: &FlowKey,
+        session: Option<&session::Session>,
+    ) -> Option<TraceRoute> {
+        let key = self.classified(key);
+        match verdict.route {
+            Route::Hops(_) => {
+                let name = self.egress(verdict, &key, session).and_then(|it| it.route);
+                Some(
+                    name.cloned()
+                        .map_or(TraceRoute::Undelivered, TraceRoute::Service),
+                )
+            }
+            Route::Learned => {
+                let entry = self
+                    .topology
+                    .plan
+                    .fib
+                    .lookup_with(&self.routing.fib, key.dst.ip)?;
+                Some(TraceRoute::Fib(entry.prefix, entry.path.origin()))
+            }
+            Route::Peers(_) => None,
+        }
+    }
+
+    /// The result of [`Pipeline::local`] on the active node.
+    fn trace_local(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+        own: Own,
+    ) -> Result<(), DropReason> {
+        if let Some(result) =
+            first_packet(interface, key).and_then(|ip| self.trace_punt(interface, key, &ip))
+        {
+            return result;
+        }
+        let home = self.topology.interface(own.port);
+        if own.role == OwnRole::Virtual && home.is_some_and(|it| !it.plan.accept_mode) {
+            return Err(DropReason::NotAccepted);
+        }
+        match key.protocol {
+            Protocol::ICMP | Protocol::ICMPV6 | Protocol::VRRP => Ok(()),
+            _ if own.translated => Err(DropReason::UnsolicitedInbound),
+            Protocol::TCP | Protocol::UDP => Err(DropReason::NoService),
+            _ => Err(DropReason::UnsupportedProtocol),
+        }
+    }
+
+    /// Asks the filters of the local services; `None` if all ignore the packet.
+    fn trace_punt(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+        ip: &IpPacket,
+    ) -> Option<Result<(), DropReason>> {
+        if self
+            .routing
+            .speaker
+            .as_ref()
+            .is_some_and(|it| it.hears(interface.plan.giid, ip))
+        {
+            return Some(Ok(()));
+        }
+        let candidate = PuntCandidate {
+            interface: &interface.plan,
+            ip,
+            ports: Some((key.src.port, key.dst.port)),
+            is_local: true,
+            is_active: true,
+            tenant: self
+                .topology
+                .plan
+                .policy
+                .tenant(&ingress(interface), key.src.ip),
+        };
+        let services: &[_] = match (key.protocol, key.dst.port) {
+            (Protocol::UDP, super::punt::BOOTPS) if key.dst.ip.is_ipv4() => {
+                &[PuntService::DhcpServer, PuntService::Host]
+            }
+            (Protocol::TCP | Protocol::UDP, _) => &[PuntService::Dns, PuntService::Host],
+            _ => &[],
+        };
+        let subscribers = self.shared.punt.subscribers.load();
+        services.iter().find_map(|service| {
+            let subscriber = subscribers
+                .get(service)
+                .filter(|it| !it.queue.is_closed())?;
+            match (subscriber.filter)(&candidate) {
+                PuntVerdict::Ignore => None,
+                PuntVerdict::Deny => Some(Err(DropReason::HostServiceDenied)),
+                PuntVerdict::Accept | PuntVerdict::AcceptClass(_) => {
+                    Some(self.reply_hop(interface, key).map(drop))
+                }
+            }
+        })
+    }
+}
+
+/// The parsed headers of a packet with `key`, for the filters of local services.
+fn first_packet(interface: &Interface, key: &FlowKey) -> Option<IpPacket> {
+    let (mut frame, src_port, dst_port) = (Vec::new(), key.src.port, key.dst.port);
+    let [from, to] = [key.src, key.dst].map(|it| (interface.mac, it.ip));
+    wire::build::tcp_syn(&mut frame, from, to, (src_port, dst_port), 0)?;
+    let Frame::Ip(syn) = parse(&frame).ok()? else {
+        return None;
+    };
+    let payload = match key.protocol {
+        Protocol::TCP => syn.payload,
+        Protocol::UDP => Payload::Udp {
+            src_port,
+            dst_port,
+            payload_len: 0,
+        },
+        _ => Payload::Other,
+    };
+    Some(IpPacket {
+        protocol: key.protocol,
+        payload,
+        ..syn
+    })
+}

@@ -1,0 +1,200 @@
+//! Encodes session records as IPFIX (RFC 7011), with the NAT elements of RFC 8158.
+
+use std::net::IpAddr;
+
+use super::flow_records::{FlowEvent, FlowRecord};
+use super::sessions::Ending;
+use types::{Name, SessionId};
+
+const VERSION: u16 = 10;
+const TEMPLATE_SET: u16 = 2;
+const VARIABLE: u16 = u16::MAX;
+/// The longest name of the configuration.
+const MAX_NAME: u8 = 63;
+/// An upper bound for a record with its set header.
+const MAX_RECORD: usize = 288;
+
+/// Information elements with their lengths, in the order of [`write_record`].
+const COMMON: &[[u16; 2]] = &[
+    [148, 8], // flowId
+    [323, 8], // observationTimeMilliseconds
+    [152, 8], // flowStartMilliseconds
+    [233, 1], // firewallEvent
+    [230, 1], // natEvent
+    [4, 1],   // protocolIdentifier
+    [7, 2],   // sourceTransportPort
+    [11, 2],  // destinationTransportPort
+    [227, 2], // postNAPTSourceTransportPort
+    [228, 2], // postNAPTDestinationTransportPort
+    [10, 2],  // ingressInterface
+    [14, 2],  // egressInterface
+];
+/// Source and destination address, before and after NAT.
+const IPV4: &[[u16; 2]] = &[[8, 4], [12, 4], [225, 4], [226, 4]];
+const IPV6: &[[u16; 2]] = &[[27, 16], [28, 16], [281, 16], [282, 16]];
+const END: &[[u16; 2]] = &[
+    [153, 8], // flowEndMilliseconds
+    [136, 1], // flowEndReason
+    [298, 8], // initiatorPackets
+    [231, 8], // initiatorOctets
+    [299, 8], // responderPackets
+    [232, 8], // responderOctets
+];
+const NAMES: &[[u16; 2]] = &[
+    [96, VARIABLE],  // applicationName
+    [371, VARIABLE], // userName
+];
+
+/// The fields of a message header.
+#[derive(Clone, Copy)]
+pub struct Header {
+    /// The export time.
+    pub unix_ms: u64,
+    /// The number of earlier records.
+    pub sequence: u64,
+    /// The observation domain.
+    pub domain: u32,
+}
+
+/// A message with all templates.
+pub fn templates(header: Header) -> Vec<u8> {
+    let mut out = begin_message(header, 0);
+    let set = begin(&mut out, TEMPLATE_SET);
+    for (is_ipv6, addresses) in [(false, IPV4), (true, IPV6)] {
+        for (is_end, counters) in [(false, &[][..]), (true, END)] {
+            let fields = [COMMON, addresses, counters, NAMES].concat();
+            let head = [
+                template_id(is_ipv6, is_end),
+                u16::try_from(fields.len()).unwrap_or_default(),
+            ];
+            out.extend(
+                [head]
+                    .into_iter()
+                    .chain(fields)
+                    .flatten()
+                    .flat_map(u16::to_be_bytes),
+            );
+        }
+    }
+    set_length(&mut out, set);
+    set_length(&mut out, 0);
+    out
+}
+
+/// A message of at most `limit` bytes with the first `records`, and their number.
+pub fn data(header: Header, records: &[FlowRecord], limit: usize) -> (Vec<u8>, usize) {
+    let mut out = begin_message(header, limit.min((records.len() + 1) * MAX_RECORD));
+    let (mut template, mut set, mut count) = (0, 0, 0);
+    for record in records {
+        let wanted = template_id(
+            record.key.src.ip.is_ipv6(),
+            matches!(record.event, FlowEvent::End(..)),
+        );
+        if wanted != template {
+            set_length(&mut out, set);
+            (template, set) = (wanted, begin(&mut out, wanted));
+        }
+        write_record(&mut out, record);
+        count += 1;
+        if out.len() + MAX_RECORD > limit {
+            break;
+        }
+    }
+    set_length(&mut out, set);
+    set_length(&mut out, 0);
+    (out, count)
+}
+
+fn template_id(is_ipv6: bool, is_end: bool) -> u16 {
+    256 + 2 * u16::from(is_ipv6) + u16::from(is_end)
+}
+
+fn begin_message(header: Header, capacity: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(capacity);
+    begin(&mut out, VERSION);
+    for field in [
+        header.unix_ms / 1_000,
+        header.sequence,
+        header.domain.into(),
+    ] {
+        let [_, _, _, _, low @ ..] = field.to_be_bytes();
+        out.extend_from_slice(&low);
+    }
+    out
+}
+
+/// Starts a message or a set, and returns its offset for [`set_length`].
+fn begin(out: &mut Vec<u8>, id: u16) -> usize {
+    let [high, low] = id.to_be_bytes();
+    out.extend_from_slice(&[high, low, 0, 0]);
+    out.len() - 4
+}
+
+fn set_length(out: &mut [u8], start: usize) {
+    let length = u16::try_from(out.len() - start).unwrap_or(u16::MAX);
+    if let Some(field) = out.get_mut(start + 2..start + 4) {
+        field.copy_from_slice(&length.to_be_bytes());
+    }
+}
+
+fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
+    let (key, nat) = (&record.key, &record.translated);
+    for field in [
+        record.session.map_or(0, SessionId::flow_id),
+        record.unix_ms,
+        record.opened_unix_ms,
+    ] {
+        out.extend_from_slice(&field.to_be_bytes());
+    }
+    let (firewall_event, nat_event) = match record.event {
+        FlowEvent::Start => (1, 4),
+        FlowEvent::End(..) => (2, 5),
+        FlowEvent::Denial(..) => (3, 0),
+        FlowEvent::Takeover => (5, 0),
+    };
+    let is_nat44 = key.src.ip.is_ipv4() && key != nat;
+    out.extend_from_slice(&[
+        firewall_event,
+        if is_nat44 { nat_event } else { 0 },
+        key.protocol.0,
+    ]);
+    for field in [
+        key.src.port,
+        key.dst.port,
+        nat.src.port,
+        nat.dst.port,
+        record.ingress.0,
+        record.egress.map_or(0, |it| it.0),
+    ] {
+        out.extend_from_slice(&field.to_be_bytes());
+    }
+    for address in [&key.src.ip, &key.dst.ip, &nat.src.ip, &nat.dst.ip] {
+        match address {
+            IpAddr::V4(ip) => out.extend_from_slice(&ip.octets()),
+            IpAddr::V6(ip) => out.extend_from_slice(&ip.octets()),
+        }
+    }
+    if let FlowEvent::End(why, [forward, reverse]) = record.event {
+        out.extend_from_slice(&record.unix_ms.to_be_bytes());
+        out.push(match why {
+            Ending::Timeout => 1,
+            Ending::Finished | Ending::Reset => 3,
+            Ending::Policy | Ending::Replaced | Ending::Failover | Ending::Deleted => 4,
+            Ending::Evicted => 5,
+        });
+        for field in [
+            forward.packets,
+            forward.bytes,
+            reverse.packets,
+            reverse.bytes,
+        ] {
+            out.extend_from_slice(&field.to_be_bytes());
+        }
+    }
+    for name in [&record.service, &record.tenant] {
+        let name = name.as_ref().map_or("", Name::as_str).as_bytes();
+        let length = u8::try_from(name.len()).unwrap_or(MAX_NAME).min(MAX_NAME);
+        out.push(length);
+        out.extend_from_slice(name.get(..usize::from(length)).unwrap_or_default());
+    }
+}

@@ -1,0 +1,114 @@
+//! `tandem lab bench session-records`: compares the session setup rate with and without an IPFIX collector.
+
+use std::io;
+use std::net::{Ipv4Addr, TcpListener};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use lab::failure::Audience;
+use lab::observe::Observer;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::Single;
+use runtime::Clock;
+use serde_json::Value;
+
+use super::first_packets::Opening;
+use super::routers::Running;
+use crate::forwarding::{LAB_CORE, NODE_CORE, check_cores, pin};
+use crate::report::{at_least, conclude};
+
+const TARGET: f64 = 0.9;
+const COLLECTOR: &str = "config authority ipfix-collector lab ip-address 127.0.0.1\n";
+
+/// Benchmark options.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Exit status:
+  0 the target was met   1 it was missed, or the lab failed
+
+Needs root and two cores. The whole node runs on one, and the collector on the other.
+
+Examples:
+  tandem lab bench session-records --rounds 9 --json")]
+pub struct SessionRecordsArgs {
+    /// Sessions to open.
+    #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
+    pub sessions: u32,
+    /// Number of rounds. The target applies to the median.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub rounds: u8,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &SessionRecordsArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| compare(args, sandbox))
+}
+
+fn compare(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
+    check_cores()?;
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let (mut without, mut with) = (Vec::new(), Vec::new());
+    for round in 1..=args.rounds {
+        progress.step(&format!("round {round} of {}", args.rounds));
+        let plain = |network: &Single| Running::tandem(network, sandbox, (&[LAB_CORE], 1), "");
+        without.push(Opening::start_with(plain, clock)?.rate(args.sessions, 1, clock)?);
+        let mut exporting = Opening::start_with(|network| with_collector(network, sandbox), clock)?;
+        with.push(exporting.rate(args.sessions, 1, clock)?);
+        check_export(sandbox, args.sessions)?;
+    }
+    progress.end();
+    let case = at_least(
+        "new sessions with IPFIX over TCP",
+        &with,
+        ("without records", &without),
+        TARGET,
+    );
+    Ok(conclude(
+        "session-records",
+        "sessions/s",
+        &[case],
+        args.json,
+    ))
+}
+
+/// Starts a node, and a collector in its namespace that ends with the connection.
+fn with_collector(network: &Single, sandbox: &Sandbox) -> Result<Running> {
+    let listener = network
+        .node
+        .run(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 4739)))??;
+    std::thread::spawn(move || -> Result<u64> {
+        pin(NODE_CORE)?;
+        Ok(io::copy(&mut listener.accept()?.0, &mut io::sink())?)
+    });
+    Running::tandem(network, sandbox, (&[LAB_CORE], 1), COLLECTOR)
+}
+
+/// A rate counts only if the sessions' records were sent.
+fn check_export(sandbox: &Sandbox, sessions: u32) -> Result<()> {
+    let observer = Observer::new(
+        sandbox.program(),
+        &sandbox.directory().join("a/tandem.sock"),
+    );
+    let mut reply = Value::Null;
+    for _ in 0..20 {
+        reply = observer.show("sessions records")?;
+        let count = |path: &str| {
+            reply
+                .pointer(path)
+                .and_then(Value::as_u64)
+                .context("the node lists no collector")
+        };
+        // A few of the counted packets belong to sessions of the warm-up.
+        let is_sent = count("/collectors/0/sent")? >= u64::from(sessions) * 99 / 100;
+        if is_sent && count("/collectors/0/lost")? + count("/overflowed")? == 0 {
+            return Ok(());
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    bail!("the records of {sessions} sessions were not all sent: {reply}")
+}

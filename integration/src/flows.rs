@@ -1,0 +1,62 @@
+//! Support for the tests of traces and session records.
+
+use anyhow::Result;
+use clap::Parser;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use serde_json::Value;
+
+use crate::{Files, Pair};
+
+#[derive(Parser)]
+struct TraceLine {
+    #[command(flatten)]
+    args: cli::TraceArgs,
+}
+
+/// Lines below `config authority` as configuration text. `NODE` stands for each node.
+pub fn settings(lines: &str) -> String {
+    let for_nodes = |line: &str| {
+        let nodes: &[&str] = if line.contains("NODE") {
+            &["a", "b"]
+        } else {
+            &[""]
+        };
+        let lines = nodes
+            .iter()
+            .map(|node| format!("config authority {}\n", line.replace("NODE", node)));
+        lines.collect::<Vec<_>>()
+    };
+    lines.lines().flat_map(for_nodes).collect()
+}
+
+impl Pair {
+    /// Starts a pair with these additional [`settings`], and returns its active node.
+    pub fn with_settings(sandbox: &Sandbox, program: &str, lines: &str) -> Result<(Self, Side)> {
+        let more = settings(lines);
+        let edit =
+            |name: &str, text: &str| [text, if name == "site.conf" { &more } else { "" }].concat();
+        Self::start_all(
+            sandbox,
+            program,
+            Files {
+                advertisement_ms: 250,
+                edit: &edit,
+                ..Files::default()
+            },
+        )
+    }
+
+    /// `tandem trace … --json` inside the test process.
+    pub fn trace(&self, side: Side, arguments: &str, candidate: Option<&str>) -> Result<Value> {
+        let mut args =
+            TraceLine::try_parse_from(["trace", "--json"].into_iter().chain(arguments.split(' ')))?
+                .args;
+        args.options.socket = self.socket(side);
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let page = runtime.block_on(cli::trace(&args, candidate.map(str::to_owned)))?;
+        Ok(serde_json::from_str(&page.out)?)
+    }
+}

@@ -1,0 +1,242 @@
+//! `tandem trace`, recent drops, hit counts and `delete sessions`.
+
+mod seeded;
+
+use std::io::{Read as _, Write as _};
+use std::net::UdpSocket;
+
+use anyhow::{Context, Result, bail, ensure};
+use integration::reply::{number, word};
+use integration::sockets::{bulk, tcp_pair, udp};
+use integration::{Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::{CLIENT, SERVER};
+
+use crate::TANDEM;
+use seeded::trace_agrees_with_1000_real_flows;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(one_command_names_each_of_five_faults),
+    case!(trace_agrees_with_1000_real_flows),
+    case!(deleted_sessions_stay_deleted_after_a_failover),
+];
+
+const FAULTS: &str = "\
+service blocked address 203.0.113.20
+service blocked access-policy lan
+service blocked access-policy 192.0.2.96/28 permission deny
+router pair service-route blocked service-name blocked
+router pair service-route blocked use-learned-routes true
+tenant staff
+service payroll address 203.0.113.10
+service payroll transport udp port-range 99
+service payroll access-policy staff
+router pair service-route payroll service-name payroll
+router pair service-route payroll use-learned-routes true
+router pair sessions dns-timeout 600000
+";
+
+/// Runs a command line, which must end with `exit` and print all of `expected`.
+fn prints(pair: &Pair, side: Side, line: &str, exit: i32, expected: &[&str]) -> Result<()> {
+    let printed = pair.tell(side, &line.split(' ').collect::<Vec<_>>())?;
+    println!("$ tandem {line}\n{}", printed.text);
+    printed.is(exit, expected)
+}
+
+fn one_command_names_each_of_five_faults(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM, FAULTS)?;
+    pair.configure(active, &["router pair routing default-instance static-route 198.51.100.0/25 1 next-hop 203.0.113.77"])?;
+    let client = udp(&pair.network.client, CLIENT.into())?;
+    for (target, reason, cause) in [
+        (
+            "203.0.113.20",
+            "access-denied",
+            "by the rule 'deny 192.0.2.96/28'",
+        ),
+        (
+            "198.51.100.200",
+            "no-route",
+            "The FIB has no route to 198.51.100.200",
+        ),
+        (
+            "198.51.100.7",
+            "neighbor-unreachable",
+            "Next hop 203.0.113.77 on wan does not answer",
+        ),
+        (
+            "203.0.113.10",
+            "access-denied",
+            "in tenant lan by the rule 'deny by default'.\nRules that admit other sources: allow staff",
+        ),
+    ] {
+        client.send_to(b"x", (target, 99))?;
+        prints(
+            &pair,
+            active,
+            &format!("trace {CLIENT} {target} --protocol udp --port 99"),
+            0,
+            &[reason, cause],
+        )?;
+        let view = format!("drops recent --address {target} --reason {reason}");
+        wait::until(&view, || pair.list(active, &view, "drops").map(Some))?;
+    }
+    prints(
+        &pair,
+        active,
+        "show drops recent",
+        0,
+        &["203.0.113.20:99", "deny 192.0.2.96/28"],
+    )?;
+    prints(&pair, active, "show service", 0, &["udp 99", "allow staff"])?;
+    prints(&pair, active, "show tenant", 0, &["<global>", "staff"])?;
+    prints(
+        &pair,
+        active,
+        "show service none",
+        1,
+        &["no service 'none'"],
+    )?;
+    prints(
+        &pair,
+        active,
+        "trace 192.0.2.100 192.0.2.1",
+        0,
+        &["The router itself"],
+    )?;
+    prints(
+        &pair,
+        active,
+        "trace 192.0.2.100 192.0.2.1 port 22",
+        0,
+        &["No host-service"],
+    )?;
+    prints(
+        &pair,
+        active,
+        "trace 192.0.2.100 192.0.2.1 interface none",
+        1,
+        &["no network-interface"],
+    )?;
+    prints(
+        &pair,
+        active.other(),
+        "trace 192.0.2.100 203.0.113.20",
+        0,
+        &["access-denied", "standby"],
+    )?;
+    let (fix, flow) = (
+        "config authority service payroll access-policy lan",
+        "trace 192.0.2.100 203.0.113.10:99 protocol udp",
+    );
+    pair.tell(active, &["shell", fix, &format!("{flow} candidate"), flow])?
+        .is(0, &["leaves by wan", "access-denied"])?;
+
+    // Without a quorum the node gets no more port blocks, so a few thousand sessions use up its ports.
+    pair.kill(Member::Node(active.other()))?;
+    pair.kill(Member::Witness)?;
+    exhaust_nat(&pair, active)?;
+    let cause = "203.0.113.1 has no free port for UDP 203.0.113.10:53";
+    prints(
+        &pair,
+        active,
+        "trace 192.0.2.100:999 203.0.113.10:53 --protocol udp",
+        0,
+        &["nat-exhausted", cause],
+    )?;
+    prints(
+        &pair,
+        active,
+        "trace 192.0.2.100:999 203.0.113.10:54 --protocol udp",
+        0,
+        &["leaves by wan"],
+    )?;
+    prints(
+        &pair,
+        active,
+        "delete sessions --port 53",
+        6,
+        &["did not confirm"],
+    )?;
+    prints(
+        &pair,
+        active,
+        "trace 192.0.2.100:999 203.0.113.10:53 --protocol udp",
+        0,
+        &["leaves by wan"],
+    )
+}
+
+fn exhaust_nat(pair: &Pair, active: Side) -> Result<()> {
+    for first in (1_024..32_000).step_by(100) {
+        let send = |port: u16| {
+            UdpSocket::bind((CLIENT, port))?
+                .send_to(b"x", (SERVER, 53))
+                .map(drop)
+        };
+        pair.network
+            .client
+            .run(|| (first..first + 100).try_for_each(send))??;
+        wait::until_true("the queue to drain", || {
+            Ok(pair
+                .list(active, "processors", "processors")?
+                .iter()
+                .all(|it| number(it, "queue_depth") == 0))
+        })?;
+        if pair.dropped(active, "nat-exhausted")? > 0 {
+            return Ok(());
+        }
+    }
+    bail!("the ports did not run out: {}", pair.show(active, "drops")?)
+}
+
+fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
+    let open = || -> Result<_> {
+        let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
+        bulk(&mut client, &mut server)?;
+        Ok((client, server))
+    };
+    let [mut first, mut second, mut kept] = [open()?, open()?, open()?];
+    pair.copied(3)?;
+    prints(&pair, active, "delete sessions", 5, &["--force"])?;
+    let [one, two] = [first.1.local_addr()?.port(), second.1.local_addr()?.port()];
+    prints(
+        &pair,
+        active.other(),
+        &format!("delete sessions --port {one}"),
+        0,
+        &["deleted: 1"],
+    )?;
+    pair.tell(active, &["shell", &format!("delete sessions port {two}")])?
+        .did("deleted: 1")?;
+    for side in Side::BOTH {
+        let left = pair.list(side, "sessions", "sessions")?;
+        ensure!(left.len() == 1, "node {} has {left:?}", side.name());
+    }
+    wait::until_true("the audit record", || {
+        let events = pair.list(active, "events audit", "events")?;
+        Ok(events
+            .iter()
+            .any(|it| word(it, "message") == format!("DeleteSessions port={two}")))
+    })?;
+    is_reset(&mut first.0)?;
+    pair.fail(active)?;
+    pair.active(active.other())?;
+    bulk(&mut kept.0, &mut kept.1)?;
+    is_reset(&mut second.0)
+}
+
+fn is_reset(stream: &mut std::net::TcpStream) -> Result<()> {
+    let result = stream
+        .write_all(b"x")
+        .and_then(|()| stream.read_exact(&mut [0]));
+    let error = result.err().context("the connection is alive")?;
+    ensure!(
+        error.kind() == std::io::ErrorKind::ConnectionReset,
+        "{error}"
+    );
+    Ok(())
+}

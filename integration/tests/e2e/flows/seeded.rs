@@ -1,0 +1,337 @@
+//! Compares traces with what happens to the packets of Linux hosts, under a seeded policy.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+
+use anyhow::{Context, Result, ensure};
+use integration::flows::settings;
+use integration::reply::{list, number, word};
+use integration::{Pair, wait};
+use lab::host::{Change, Host};
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::net;
+use serde_json::Value;
+use socket2::{Domain, Socket, Type};
+
+use crate::TANDEM;
+
+const LAN: [&str; 5] = [
+    "192.0.2.25",
+    "192.0.2.40",
+    "192.0.2.70",
+    "192.0.2.130",
+    "2001:db8:1::40",
+];
+const WAN: [&str; 5] = [
+    "203.0.113.11",
+    "203.0.113.12",
+    "203.0.113.13",
+    "203.0.113.70",
+    "2001:db8:2::40",
+];
+const PORTS: [u16; 4] = [80, 81, 443, 8080];
+
+/// A port forward, a 1:1 mapping, a pool, a tenant with members, and two session processors.
+const FIXED: &str = "\
+tenant partner member outside address 203.0.113.12/30
+router pair node NODE device-interface wan network-interface wan neighborhood outside
+service web interface-address wan
+service web access-policy partner
+service web transport tcp port-range 80
+service web transport udp port-range 443
+router pair service-route web service-name web
+router pair service-route web nat-target 192.0.2.40
+router pair service-route web port-target 8080
+service mail address 192.0.2.25
+service mail scope public
+service mail access-policy partner@203.0.113.13/32 permission deny
+router pair service-route mail service-name mail
+router pair service-route mail use-learned-routes true
+router pair node NODE device-interface lan network-interface lan bidirectional-nat 192.0.2.25 remote-ip 203.0.113.25
+service pooled address 203.0.113.11
+service pooled access-policy lan
+router pair nat-pool office address-pool 203.0.113.32/30 pool-type dynamic
+router pair service-route pooled service-name pooled
+router pair service-route pooled next-hop a wan source-nat-pool office
+router pair node NODE session-processor-mode manual
+router pair node NODE session-processor-count 2
+";
+
+struct Random(u64);
+
+impl Random {
+    fn pick<T: Copy + Default>(&mut self, choices: &[T]) -> T {
+        self.0 += 1;
+        let [index, ..] = types::digest::mix(self.0).to_be_bytes();
+        choices
+            .get(usize::from(index) % choices.len())
+            .copied()
+            .unwrap_or_default()
+    }
+}
+
+/// Overlapping services with random transports, scopes and rules.
+fn policy(random: &mut Random) -> Result<String> {
+    let mut text = FIXED.to_owned();
+    let prefixes = [
+        "203.0.113.8/29",
+        "203.0.113.12/31",
+        "203.0.113.13",
+        "203.0.113.64/26",
+        "198.51.100.0/24",
+        "2001:db8:2::40",
+    ];
+    for (index, (prefix, protocol)) in prefixes
+        .into_iter()
+        .flat_map(|it| [(it, "tcp"), (it, "udp")])
+        .enumerate()
+    {
+        let (service, route) = (
+            format!("service s{index}"),
+            format!("router pair service-route s{index}"),
+        );
+        writeln!(
+            text,
+            "{service} address {prefix}\n{service} scope {}",
+            random.pick(&["public", "private"])
+        )?;
+        writeln!(
+            text,
+            "{service} transport {protocol} port-range 80 end-port {}",
+            random.pick(&PORTS)
+        )?;
+        writeln!(
+            text,
+            "{route} service-name s{index}\n{route} use-learned-routes true"
+        )?;
+        for sources in [
+            ["lan", "partner"],
+            ["192.0.2.0/26", "lan@192.0.2.0/25"],
+            ["192.0.2.40/32", "192.0.2.128/25"],
+        ] {
+            writeln!(
+                text,
+                "{service} access-policy {} permission {}",
+                random.pick(&sources),
+                random.pick(&["allow", "deny"])
+            )?;
+        }
+    }
+    Ok(settings(&text))
+}
+
+struct Flow<'a> {
+    host: &'a Host,
+    source: SocketAddr,
+    destination: SocketAddr,
+    is_tcp: bool,
+}
+
+impl<'a> Flow<'a> {
+    fn new(pair: &'a Pair, random: &mut Random, port: u16) -> Result<Self> {
+        let is_outbound = random.pick(&[true, true, false]);
+        let source: IpAddr = random.pick(if is_outbound { &LAN } else { &WAN }).parse()?;
+        let destinations: &[&str] = match (is_outbound, source.is_ipv4()) {
+            (true, true) => &[
+                "203.0.113.11",
+                "203.0.113.12",
+                "203.0.113.13",
+                "203.0.113.70",
+                "198.51.100.7",
+                "192.0.2.1",
+            ],
+            (true, false) => &["2001:db8:2::40", "2001:db8:9::1"],
+            (false, true) => &["203.0.113.1", "203.0.113.25"],
+            (false, false) => &["2001:db8:1::40"],
+        };
+        Ok(Self {
+            host: if is_outbound {
+                &pair.network.client
+            } else {
+                &pair.network.server
+            },
+            source: SocketAddr::new(source, port),
+            destination: SocketAddr::new(random.pick(destinations).parse()?, random.pick(&PORTS)),
+            is_tcp: random.pick(&[true, false]),
+        })
+    }
+
+    fn arguments(&self) -> String {
+        format!(
+            "{} {} --protocol {}",
+            self.source,
+            self.destination,
+            if self.is_tcp { "tcp" } else { "udp" }
+        )
+    }
+
+    fn send(&self) -> Result<Socket> {
+        let kind = if self.is_tcp {
+            Type::STREAM
+        } else {
+            Type::DGRAM
+        };
+        let domain = Domain::for_address(self.source);
+        let socket = self.host.run(|| Socket::new(domain, kind, None))??;
+        socket.set_nonblocking(true)?;
+        socket.bind(&self.source.into())?;
+        let _in_progress = socket.connect(&self.destination.into());
+        if !self.is_tcp {
+            socket.send(b"x")?;
+        }
+        Ok(socket)
+    }
+}
+
+/// A TCP and a UDP socket on each address and port of both hosts.
+struct Receivers(Vec<(SocketAddr, TcpListener, UdpSocket)>);
+
+impl Receivers {
+    fn bind(pair: &Pair) -> Result<Self> {
+        let mut all = Vec::new();
+        for (host, device, addresses) in [
+            (&pair.network.client, "lan0", LAN),
+            (&pair.network.server, "wan0", WAN),
+        ] {
+            for address in addresses {
+                let ip: IpAddr = address.parse()?;
+                host.apply(&[Change::Address(
+                    device,
+                    net(ip, if ip.is_ipv4() { 24 } else { 64 }),
+                )])?;
+                for local in PORTS.map(|port| SocketAddr::new(ip, port)) {
+                    let tcp = wait::until("the address", || {
+                        Ok(Some(host.run(|| TcpListener::bind(local))??))
+                    })?;
+                    let udp = host.run(|| UdpSocket::bind(local))??;
+                    tcp.set_nonblocking(true)?;
+                    udp.set_nonblocking(true)?;
+                    all.push((local, tcp, udp));
+                }
+            }
+        }
+        Ok(Self(all))
+    }
+
+    /// The source address and the destination of a flow that has arrived.
+    fn arrival(&self) -> Option<String> {
+        self.0.iter().find_map(|(local, tcp, udp)| {
+            let from = tcp
+                .accept()
+                .map(|it| it.1)
+                .or_else(|_| udp.recv_from(&mut [0]).map(|it| it.1));
+            Some(format!("{} -> {local}", from.ok()?.ip()))
+        })
+    }
+}
+
+fn refusal(entry: &Value) -> String {
+    ["reason", "tenant", "service", "rule"]
+        .map(|it| word(entry, it))
+        .join("/")
+}
+
+fn prediction(flow: &Flow<'_>, trace: &Value) -> String {
+    if word(trace, "verdict") == "drop" {
+        return refusal(trace);
+    }
+    let or = |name: &str, original: String| {
+        Some(word(trace, name))
+            .filter(|it| !it.is_empty())
+            .unwrap_or(original)
+    };
+    format!(
+        "{} -> {}",
+        or("nat_source", flow.source.ip().to_string()),
+        or("nat_destination", flow.destination.to_string())
+    )
+}
+
+fn outcome(pair: &Pair, active: Side, receivers: &Receivers, flow: &Flow<'_>) -> Result<String> {
+    let _open = flow.send()?;
+    wait::until("the packet's arrival or drop", || {
+        if let Some(arrival) = receivers.arrival() {
+            return Ok(Some(arrival));
+        }
+        let reply = pair.show(
+            active,
+            &format!("drops recent --address {}", flow.source.ip()),
+        )?;
+        let entry = list(&reply, "drops")
+            .iter()
+            .find(|it| word(it, "source") == flow.source.to_string());
+        Ok(entry.map(refusal).or_else(|| receivers.arrival()))
+    })
+}
+
+pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
+    let (receivers, mut random) = (Receivers::bind(&pair)?, Random(1));
+    let candidate = pair.runs(active)? + &policy(&mut random)?;
+    let flows: Vec<_> = (20_000..21_000)
+        .map(|port| Flow::new(&pair, &mut random, port))
+        .collect::<Result<_>>()?;
+    let before_commit = flows
+        .iter()
+        .take(40)
+        .map(|it| pair.trace(active, &it.arguments(), Some(&candidate)));
+    let mut before_commit = before_commit.collect::<Result<Vec<_>>>()?.into_iter();
+    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.commit(active, &candidate)?.did("is committed")?;
+    wait::until_true("the commit", || Ok(pair.runs(active)?.contains("partner")))?;
+    let (mut kinds, mut hits) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+    for flow in &flows {
+        let trace = pair.trace(active, &flow.arguments(), None)?;
+        let real = outcome(&pair, active, &receivers, flow).with_context(|| trace.to_string())?;
+        for trace in before_commit.next().iter().chain([&trace]) {
+            ensure!(
+                prediction(flow, trace) == real,
+                "the packet: {real}\nthe trace: {trace}"
+            );
+        }
+        let reason = word(&trace, "reason");
+        if ["", "access-denied"].contains(&reason.as_str()) {
+            *hits
+                .entry((word(&trace, "service"), word(&trace, "rule")))
+                .or_default() += 1;
+        }
+        *kinds
+            .entry(["reason", "nat_source", "nat_destination"].map(|it| word(&trace, it)))
+            .or_default() += 1;
+    }
+    println!("{kinds:?}");
+    ensure!(kinds.len() >= 12, "the flows cover too few outcomes");
+    check_hits(&pair, active, &hits)
+}
+
+/// A retransmitted SYN is denied again, so only the counts of allowed flows are exact.
+fn check_hits(pair: &Pair, active: Side, expected: &BTreeMap<(String, String), u64>) -> Result<()> {
+    pair.configure(active, &["tenant unrelated"])?;
+    let services = pair.list(active, "service", "services")?;
+    for service in &services {
+        for rule in list(service, "rules") {
+            let (key, hits) = (
+                (word(service, "name"), word(rule, "rule")),
+                number(rule, "hits"),
+            );
+            let flows = expected.get(&key).copied().unwrap_or_default();
+            let slack = if key.1.starts_with("deny") {
+                flows.min(5)
+            } else {
+                0
+            };
+            ensure!(
+                (flows..=flows + slack).contains(&hits),
+                "{key:?} has {hits} hits for {flows} flows"
+            );
+        }
+    }
+    let tenants = pair.list(active, "tenant", "tenants")?;
+    for name in ["allowed", "denied"] {
+        let sum = |rows: &[Value]| rows.iter().map(|it| number(it, name)).sum::<u64>();
+        ensure!(sum(&tenants) == sum(&services), "{name}: {tenants:?}");
+    }
+    Ok(())
+}

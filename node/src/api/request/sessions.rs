@@ -1,0 +1,85 @@
+//! `delete sessions`. Each node ends the sessions that it owns, and replication removes the other node's copies.
+
+use std::time::Duration;
+
+use forwarding::Stopped;
+use ops::{ApiError, SessionFilter};
+use proto::ops::DeleteSessionsReply;
+use types::SessionId;
+
+use crate::api::Api;
+use crate::peer::rpc::Request;
+
+/// Sessions in one request to the peer.
+const BATCH: usize = 8_192;
+/// For an answer of the peer, and for replication to make progress.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Returns when neither node has the sessions, so that no takeover restores them; otherwise with a warning.
+pub(crate) async fn delete_sessions(
+    ctx: &Api,
+    filter: SessionFilter,
+) -> Result<DeleteSessionsReply, ApiError> {
+    let stopped = |_: Stopped| ApiError::NotRunning { part: "data plane" };
+    let (view, mut pending) = (&ctx.view, Vec::new());
+    let listed = view
+        .data_plane
+        .sessions()
+        .list(|it| pending.extend(filter.admits(&it.record).then_some(it.record.id)));
+    listed.await.map_err(stopped)?;
+    let (mut reply, mut deadline) = (DeleteSessionsReply::default(), view.clock.now() + TIMEOUT);
+    while !pending.is_empty() && reply.warning.is_none() {
+        let local = view
+            .data_plane
+            .flows()
+            .delete(&pending)
+            .await
+            .map_err(stopped)?;
+        reply.deleted += local.deleted;
+        let mut left = local.replicas;
+        left.extend(delete_on_peer(ctx, &pending, &mut reply).await);
+        left.sort_unstable();
+        left.dedup();
+        if left.len() < pending.len() {
+            deadline = view.clock.now() + TIMEOUT;
+        } else if view.clock.now() >= deadline {
+            reply.warning.get_or_insert_with(|| format!("the standby keeps {} of the sessions until replication resumes; see 'tandem show ha'", left.len()));
+        } else {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        pending = left;
+    }
+    Ok(reply)
+}
+
+/// Returns the sessions of which the peer still has a copy.
+async fn delete_on_peer(
+    ctx: &Api,
+    sessions: &[SessionId],
+    reply: &mut DeleteSessionsReply,
+) -> Vec<SessionId> {
+    let mut left = Vec::new();
+    if ctx.view.site.peer().is_none() {
+        return left;
+    }
+    for batch in sessions.chunks(BATCH) {
+        match ctx
+            .peer
+            .call::<(u64, Vec<SessionId>)>(Request::DeleteSessions(batch.to_vec()), TIMEOUT)
+            .await
+        {
+            Ok((deleted, replicas)) => {
+                reply.deleted += deleted;
+                left.extend(replicas);
+            }
+            Err(failure) => {
+                reply.warning = Some(format!(
+                    "the other node did not confirm the deletion: {failure}"
+                ));
+                break;
+            }
+        }
+    }
+    left
+}

@@ -1,0 +1,186 @@
+//! `show drops recent`, `show service`, `show tenant` and `show sessions records`.
+
+use config::valid::{Service, Transport, TransportProtocol};
+use ops::{ApiError, DropFilter, NameFilter};
+use proto::ops::{
+    RecentDrop, RecentDropsReply, RuleHits, ServiceHits, ServicesReply, SessionRecordsReply,
+    TenantHits, TenantsReply,
+};
+use types::Name;
+
+use super::NodeView;
+use crate::plan;
+
+pub(crate) fn answer_recent_drops(ctx: &NodeView, filter: DropFilter) -> RecentDropsReply {
+    let mut all = ctx.data_plane.flows().recent_drops();
+    all.retain(|it| {
+        filter.reason.is_none_or(|reason| reason == it.reason)
+            && filter
+                .address
+                .is_none_or(|ip| [it.key.src.ip, it.key.dst.ip].contains(&ip))
+    });
+    let mut names = std::collections::BTreeMap::new();
+    let drops = all.iter().take(filter.limit).map(|it| RecentDrop {
+        last_unix_ms: it.unix_ms,
+        packets: it.packets,
+        reason: it.reason.to_string(),
+        interface: names
+            .entry(it.ingress)
+            .or_insert_with(|| ctx.interface_name(it.ingress))
+            .clone(),
+        protocol: it.key.protocol.to_string(),
+        source: it.key.src.to_string(),
+        destination: it.key.dst.to_string(),
+        tenant: it.tenant.as_ref().map(Name::to_string),
+        service: it.service.as_ref().map(Name::to_string),
+        rule: it.rule.as_ref().map(Name::to_string),
+    });
+    RecentDropsReply {
+        drops: drops.collect(),
+        total: all.len() as u64,
+        ..RecentDropsReply::default()
+    }
+}
+
+pub(crate) fn answer_services(
+    ctx: &NodeView,
+    filter: &NameFilter,
+) -> Result<ServicesReply, ApiError> {
+    let (valid, flows) = (ctx.valid(), ctx.data_plane.flows());
+    let (policy, hits) = (flows.policy(), flows.hits());
+    let row = |(name, service): (&str, &Service)| {
+        let rules = policy.rules(&service.name);
+        let sum = |allows: bool| -> u64 {
+            rules
+                .iter()
+                .filter(|it| it.allows == allows)
+                .map(|it| hits.of_rule(it))
+                .sum()
+        };
+        let interfaces = service
+            .interfaces
+            .iter()
+            .map(|it| format!("interface {it}"));
+        ServiceHits {
+            name: name.to_owned(),
+            addresses: service
+                .addresses
+                .iter()
+                .map(ToString::to_string)
+                .chain(interfaces)
+                .collect(),
+            transports: service.transports.iter().map(transport).collect(),
+            allowed: sum(true),
+            denied: sum(false),
+            rules: rules
+                .iter()
+                .map(|it| RuleHits {
+                    rule: it.text.to_string(),
+                    hits: hits.of_rule(it),
+                })
+                .collect(),
+        }
+    };
+    let all = select(
+        "service",
+        valid
+            .authority()
+            .services
+            .iter()
+            .map(|it| (it.name.as_str(), it)),
+        filter,
+    )?;
+    Ok(ServicesReply {
+        total: all.len() as u64,
+        services: all.into_iter().take(filter.limit).map(row).collect(),
+        ..ServicesReply::default()
+    })
+}
+
+pub(crate) fn answer_tenants(
+    ctx: &NodeView,
+    filter: &NameFilter,
+) -> Result<TenantsReply, ApiError> {
+    let (valid, hits) = (ctx.valid(), ctx.data_plane.flows().hits());
+    let located = plan::locate(&valid, &ctx.site.router, &ctx.site.node);
+    let devices = located.iter().flat_map(|(_, node)| &node.device_interfaces);
+    let interfaces: Vec<_> = devices.flat_map(|it| &it.network_interfaces).collect();
+    let tenants = valid
+        .authority()
+        .tenants
+        .iter()
+        .map(|it| (it.name.as_str(), Some(it)));
+    let all = select("tenant", tenants.chain([("<global>", None)]), filter)?;
+    let rows = all.iter().take(filter.limit).map(|&(name, tenant)| {
+        let key = tenant.map(|it| &it.name);
+        let (counts, members) = (
+            hits.of_tenant(key),
+            tenant.into_iter().flat_map(|it| &it.members),
+        );
+        TenantHits {
+            name: name.to_owned(),
+            interfaces: interfaces
+                .iter()
+                .filter(|it| it.tenant.as_ref() == key)
+                .map(|it| it.name.to_string())
+                .collect(),
+            members: members
+                .flat_map(|it| &it.prefixes)
+                .map(ToString::to_string)
+                .collect(),
+            allowed: counts.allowed,
+            denied: counts.denied,
+        }
+    });
+    Ok(TenantsReply {
+        tenants: rows.collect(),
+        total: all.len() as u64,
+        ..TenantsReply::default()
+    })
+}
+
+pub(crate) fn answer_session_records(ctx: &NodeView) -> SessionRecordsReply {
+    let losses = ctx.data_plane.flows().record_losses();
+    SessionRecordsReply {
+        overflowed: losses.overflowed,
+        suppressed: losses.suppressed,
+        collectors: ctx.record_collectors.borrow().clone(),
+        ..SessionRecordsReply::default()
+    }
+}
+
+/// The matching entries, sorted by name. An unknown name is an error.
+fn select<'a, T>(
+    kind: &str,
+    all: impl Iterator<Item = (&'a str, T)>,
+    filter: &NameFilter,
+) -> Result<Vec<(&'a str, T)>, ApiError> {
+    let wanted = filter.name.as_deref();
+    let mut all: Vec<_> = all
+        .filter(|(name, _)| wanted.is_none_or(|it| it == *name))
+        .collect();
+    all.sort_by_key(|(name, _)| *name);
+    match wanted {
+        Some(name) if all.is_empty() => Err(ApiError::Refused {
+            reason: format!("there is no {kind} '{name}'"),
+        }),
+        Some(_) | None => Ok(all),
+    }
+}
+
+fn transport(transport: &Transport) -> String {
+    let protocol = match transport.protocol {
+        TransportProtocol::Tcp => "tcp".to_owned(),
+        TransportProtocol::Udp => "udp".to_owned(),
+        TransportProtocol::Icmp => "icmp".to_owned(),
+        TransportProtocol::Other(number) => number.to_string(),
+    };
+    let ports = transport.ports.iter().map(|it| {
+        if it.first == it.last {
+            format!(" {}", it.first)
+        } else {
+            format!(" {}-{}", it.first, it.last)
+        }
+    });
+    [protocol].into_iter().chain(ports).collect()
+}

@@ -1,0 +1,203 @@
+//! `tandem trace`: asks the data plane about a flow, and explains its answer.
+
+use std::sync::Arc;
+
+use forwarding::Routing;
+use forwarding::model::plan::Topology;
+use forwarding::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
+use ops::{ApiError, TracedFlow};
+use proto::ops::TraceReply;
+use types::{DropReason, FlowKey, Name};
+
+use super::NodeView;
+
+/// Evaluates `flow` against the running configuration, or against a compiled candidate.
+pub(crate) async fn trace(
+    ctx: &NodeView,
+    flow: TracedFlow,
+    candidate: Option<(Arc<Topology>, Arc<Routing>)>,
+) -> Result<TraceReply, ApiError> {
+    let (key, is_candidate) = (flow.key, candidate.is_some());
+    let query = TraceQuery {
+        key,
+        ingress: flow.interface,
+        candidate,
+    };
+    let trace = ctx.data_plane.flows().trace(&query).await;
+    let trace = trace.map_err(|_| ApiError::NotRunning { part: "data plane" })?;
+    let Some(ingress) = &trace.ingress else {
+        let reason = match query.ingress {
+            Some(name) => format!("this node has no network-interface '{name}'"),
+            None => format!(
+                "no route leads to the source {}; name the ingress interface",
+                key.src.ip
+            ),
+        };
+        return Err(ApiError::Refused { reason });
+    };
+    let verdict = match trace.drop {
+        Some(_) => "drop",
+        None if trace.is_local => "local",
+        None => "forward",
+    };
+    Ok(TraceReply {
+        verdict: verdict.to_owned(),
+        reason: trace.drop.map(|it| it.to_string()),
+        explanation: trace.drop.map_or_else(
+            || explain_delivery(&trace),
+            |it| explain_drop(&trace, &key, it),
+        ),
+        is_candidate,
+        protocol: key.protocol.to_string(),
+        source: key.src.to_string(),
+        destination: key.dst.to_string(),
+        ingress: ingress.to_string(),
+        tenant: trace.tenant.as_ref().map(Name::to_string),
+        tenant_origin: Some(tenant_origin(&trace)),
+        service: trace.service.as_ref().map(Name::to_string),
+        rule: trace.rule.as_ref().map(Name::to_string),
+        route: trace.route.as_ref().and_then(route),
+        egress: trace.egress.as_ref().map(Name::to_string),
+        next_hop: trace.next_hop.map(|(ip, _)| ip.to_string()),
+        next_hop_state: trace.next_hop.map(|(_, it)| state(it).to_owned()),
+        nat_source: trace.nat_source.map(|it| it.to_string()),
+        nat_destination: trace.nat_destination.map(|it| it.to_string()),
+        session: trace.session.map(|it| it.to_string()),
+        notes: notes(&trace, is_candidate),
+        ..TraceReply::default()
+    })
+}
+
+fn text(value: Option<impl ToString>) -> String {
+    value.map(|it| it.to_string()).unwrap_or_default()
+}
+
+fn tenant_origin(trace: &Trace) -> String {
+    match trace.tenant {
+        Some(_) if trace.is_interface_tenant => {
+            format!("set by network-interface {}", text(trace.ingress.as_ref()))
+        }
+        Some(_) => "set by a member prefix".to_owned(),
+        None => "neither the interface nor a member prefix sets one".to_owned(),
+    }
+}
+
+fn route(route: &TraceRoute) -> Option<String> {
+    match route {
+        TraceRoute::Service(name) => Some(format!("service-route {name}")),
+        TraceRoute::Fib(prefix, origin) => Some(format!("{prefix} ({})", origin.as_str())),
+        TraceRoute::Peer(name) => Some(format!("peer {name}")),
+        TraceRoute::Undelivered => None,
+    }
+}
+
+const fn state(state: NextHopState) -> &'static str {
+    match state {
+        NextHopState::Resolved => "resolved",
+        NextHopState::Failing => "failing",
+        NextHopState::Resolving | NextHopState::Unresolved => "unresolved",
+        NextHopState::Unreachable => "unreachable",
+    }
+}
+
+fn explain_delivery(trace: &Trace) -> String {
+    let egress = text(trace.egress.as_ref());
+    match trace.next_hop {
+        Some((ip, NextHopState::Failing)) => format!(
+            "The path by next hop {ip} on {egress} fails its probes. It is used because no other path is live."
+        ),
+        Some((ip, NextHopState::Unresolved)) => {
+            format!("The packet leaves by {egress} if next hop {ip} answers, which was not tested.")
+        }
+        Some((ip, _)) => format!("The packet leaves by {egress} to {ip}."),
+        None if trace.is_local => "The router itself accepts the packet.".to_owned(),
+        None => format!(
+            "The packet is translated, and then evaluated again as if it had arrived on {egress}."
+        ),
+    }
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the help text explains the other reasons"
+)]
+fn explain_drop(trace: &Trace, key: &FlowKey, reason: DropReason) -> String {
+    let [service, rule, ingress, egress] =
+        [&trace.service, &trace.rule, &trace.ingress, &trace.egress].map(|it| text(it.as_ref()));
+    let (tenant, FlowKey { src, dst, protocol }) =
+        (trace.tenant.as_ref().map_or("<global>", Name::as_str), key);
+    match reason {
+        DropReason::AccessDenied => {
+            let allowing: Vec<_> = trace.allowing_rules.iter().map(Name::as_str).collect();
+            let allowing = if allowing.is_empty() {
+                "none".to_owned()
+            } else {
+                allowing.join(", ")
+            };
+            format!(
+                "Service {service} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {allowing}.",
+                src.ip
+            )
+        }
+        DropReason::NoService | DropReason::UnsolicitedInbound if trace.is_local => {
+            format!(
+                "No host-service or port forward serves {protocol} {dst}, an address of the router."
+            )
+        }
+        DropReason::NoService if trace.service.is_some() => format!(
+            "Service {service} does not lead to the host behind the 1:1 mapping of {}.",
+            dst.ip
+        ),
+        DropReason::NoService => format!("No service covers {protocol} {dst}."),
+        DropReason::NoRoute => match &trace.route {
+            Some(TraceRoute::Undelivered) => format!(
+                "Service {service} has no usable service-route to {} for tenant {tenant}.",
+                dst.ip
+            ),
+            Some(TraceRoute::Fib(prefix, _)) => {
+                format!("The route {prefix} is a blackhole, or has no next hop on this node.")
+            }
+            _ => format!("The FIB has no route to {}.", dst.ip),
+        },
+        DropReason::NeighborUnreachable => format!(
+            "Next hop {} on {egress} does not answer ARP or neighbour solicitations.",
+            text(trace.next_hop.map(|(ip, _)| ip))
+        ),
+        DropReason::EgressDown => format!("The link of {egress} is down."),
+        DropReason::NatExhausted => format!(
+            "Source NAT address {} has no free port for {protocol} {dst}.",
+            text(trace.nat_source)
+        ),
+        DropReason::MartianSource if trace.service.is_some() => format!(
+            "The reverse path check fails: no route to {} leads through {ingress}.",
+            src.ip
+        ),
+        _ => reason.help().to_owned(),
+    }
+}
+
+fn notes(trace: &Trace, is_candidate: bool) -> Vec<String> {
+    let notes = [
+        (
+            trace.is_standby,
+            "This node is standby for the flow. Ask the active node about NAT ports and next hops.",
+        ),
+        (
+            is_candidate && trace.is_local,
+            "Local services were evaluated with the running configuration.",
+        ),
+        (
+            is_candidate && trace.drop == Some(DropReason::PeerDown),
+            "Only the peer paths of the running configuration are known.",
+        ),
+        (
+            matches!(trace.route, Some(TraceRoute::Peer(_))),
+            "The peer applies its own policy and routes.",
+        ),
+    ];
+    notes
+        .into_iter()
+        .filter(|(applies, _)| *applies)
+        .map(|(_, note)| note.to_owned())
+        .collect()
+}

@@ -1,0 +1,86 @@
+//! `tandem trace` and `tandem delete sessions`.
+
+use std::net::SocketAddr;
+use std::process::ExitCode;
+
+use proto::ops::{DeleteSessionsRequest, TraceRequest};
+
+use crate::args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
+use crate::client::Client;
+use crate::configure::Committed;
+use crate::failure::{EXIT_PARTIAL, Failure};
+use crate::regular_file::configuration_in;
+use crate::show::{Page, print, status};
+
+/// Runs `tandem trace`.
+pub async fn run_trace(args: TraceArgs) -> ExitCode {
+    status(
+        trace(&args, None).await.and_then(|page| print(&page)),
+        args.options.json,
+    )
+}
+
+/// Asks the node and returns what to print. `draft` is the shell's candidate.
+pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Failure> {
+    if args.candidate && draft.is_none() {
+        return Err(Failure::Cannot(
+            "only the shell has a candidate; use --config FILE or --edit LINE".to_owned(),
+        ));
+    }
+    let port = |it: SocketAddr| Some(it.port()).filter(|port| *port != 0);
+    let request = TraceRequest {
+        source: args.source.ip().to_string(),
+        destination: args.destination.ip().to_string(),
+        protocol: args.protocol.map(|it| it.to_string()),
+        port: args.port.or(port(args.destination)).map(u32::from),
+        source_port: port(args.source).map(u32::from),
+        interface: args.interface.clone(),
+        candidate: args
+            .config
+            .as_deref()
+            .map(configuration_in)
+            .transpose()?
+            .or(draft),
+        edits: args.edit.clone(),
+    };
+    let client = Client::connect(&args.options.socket, args.options.node.as_deref()).await?;
+    let reply = client
+        .flows(|mut node| async move { node.trace(request).await })
+        .await?;
+    Page::of(&reply, args.options.json)
+}
+
+/// Runs `tandem delete`.
+pub async fn run_delete(command: DeleteCommand) -> ExitCode {
+    let DeleteCommand::Sessions(args) = command;
+    let done = delete_sessions(&args)
+        .await
+        .and_then(|it| print(&it.page).map(|()| it.exit));
+    done.map_or_else(|failure| failure.report(args.options.json), ExitCode::from)
+}
+
+pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<Committed, Failure> {
+    let request = DeleteSessionsRequest {
+        id: args.session_id.clone(),
+        service: args.service.clone(),
+        tenant: args.tenant.clone(),
+        protocol: args.protocol.map(|it| it.0.into()),
+        address: args.address.clone(),
+        port: args.port.map(u32::from),
+        all: args.force,
+    };
+    let socket = &args.options.socket;
+    let client = Client::connect(socket, args.options.node.as_deref()).await?;
+    let reply = client
+        .flows(|mut node| async move { node.delete_sessions(request).await })
+        .await;
+    let reply = reply.map_err(|failure| failure.of_a_change(socket, "tandem show sessions"))?;
+    Ok(Committed {
+        exit: if reply.warning.is_some() {
+            EXIT_PARTIAL
+        } else {
+            0
+        },
+        page: Page::of(&reply, args.options.json)?,
+    })
+}

@@ -1,0 +1,171 @@
+//! Validates the requests of the `Flows` service.
+
+use std::net::IpAddr;
+
+use proto::ops::{ShowRecentDropsRequest, TraceRequest};
+use types::{DropReason, Endpoint, FlowKey, Name, Protocol};
+
+/// The first dynamic port (RFC 6335 §6).
+const DEFAULT_SOURCE_PORT: u32 = 49_152;
+
+/// The flow of a trace.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct TracedFlow {
+    /// Its first packet.
+    pub key: FlowKey,
+    /// The ingress interface, if the request names one.
+    pub interface: Option<Name>,
+}
+
+/// Selects recent drops.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct DropFilter {
+    /// Most entries to list.
+    pub limit: usize,
+    /// The source or the destination.
+    pub address: Option<IpAddr>,
+    /// The drop reason.
+    pub reason: Option<DropReason>,
+}
+
+/// Selects services or tenants.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct NameFilter {
+    /// Most entries to list.
+    pub limit: usize,
+    /// Only the entry of this name.
+    pub name: Option<String>,
+}
+
+impl NameFilter {
+    pub(crate) fn new(wanted: u32, name: Option<String>) -> Self {
+        Self {
+            limit: limit(wanted),
+            name,
+        }
+    }
+}
+
+impl TryFrom<&TraceRequest> for TracedFlow {
+    type Error = String;
+
+    fn try_from(request: &TraceRequest) -> Result<Self, String> {
+        let (src, dst) = (address(&request.source)?, address(&request.destination)?);
+        if src.is_ipv4() != dst.is_ipv4() {
+            return Err(format!("{src} and {dst} are of different address families"));
+        }
+        if dst.is_multicast() {
+            return Err(format!(
+                "{dst} is a multicast group; trace evaluates only unicast flows"
+            ));
+        }
+        let default = if request.port.is_some() {
+            "tcp"
+        } else {
+            "icmp"
+        };
+        let protocol = match request
+            .protocol
+            .as_deref()
+            .unwrap_or(default)
+            .parse::<Protocol>()?
+        {
+            Protocol::ICMP | Protocol::ICMPV6 if dst.is_ipv4() => Protocol::ICMP,
+            Protocol::ICMP => Protocol::ICMPV6,
+            other => other,
+        };
+        let source_port = request.source_port.unwrap_or(DEFAULT_SOURCE_PORT);
+        let (from, to) = match (protocol, request.port, request.source_port) {
+            (Protocol::TCP | Protocol::UDP, Some(port), _) => (source_port, port),
+            (Protocol::TCP | Protocol::UDP, None, _) => {
+                return Err(format!("{protocol} needs a destination port"));
+            }
+            (Protocol::ICMP | Protocol::ICMPV6, None, _) => (source_port, 0),
+            (_, None, None) => (0, 0),
+            _ => return Err(format!("protocol {protocol} has no ports")),
+        };
+        Ok(Self {
+            key: FlowKey {
+                src: endpoint(src, from)?,
+                dst: endpoint(dst, to)?,
+                protocol,
+            },
+            interface: request.interface.as_deref().map(Name::from),
+        })
+    }
+}
+
+impl TryFrom<&ShowRecentDropsRequest> for DropFilter {
+    type Error = String;
+
+    fn try_from(request: &ShowRecentDropsRequest) -> Result<Self, String> {
+        let reason = |text: &str| {
+            let found = DropReason::ALL
+                .iter()
+                .find(|it| it.as_str().eq_ignore_ascii_case(text));
+            found.copied().ok_or_else(|| {
+                format!("unknown drop reason '{text}': see 'tandem show drops --all'")
+            })
+        };
+        Ok(Self {
+            limit: limit(request.limit),
+            address: request.address.as_deref().map(address).transpose()?,
+            reason: request.reason.as_deref().map(reason).transpose()?,
+        })
+    }
+}
+
+/// These lists are bounded by the configuration or by the data plane, so 0 means all.
+fn limit(wanted: u32) -> usize {
+    usize::try_from(wanted)
+        .ok()
+        .filter(|it| *it > 0)
+        .unwrap_or(usize::MAX)
+}
+
+fn address(text: &str) -> Result<IpAddr, String> {
+    text.parse()
+        .map_err(|_| format!("'{text}' is not an IPv4 or IPv6 address"))
+}
+
+fn endpoint(ip: IpAddr, port: u32) -> Result<Endpoint, String> {
+    let port =
+        u16::try_from(port).map_err(|_| format!("port {port} is not between 0 and 65535"))?;
+    Ok(Endpoint::new(ip, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trace_gets_defaults_or_a_clear_error() {
+        for (destination, protocol, port, expected) in [
+            (
+                "2001:db8::2",
+                None,
+                None,
+                "ICMPv6 [2001:db8::1]:49152 -> [2001:db8::2]:0",
+            ),
+            ("2001:db8::2", None, Some(80), "TCP "),
+            ("2001:db8::2", Some("ESP"), None, "50 [2001:db8::1]:0"),
+            ("2001:db8::2", Some("esp"), Some(1), "has no ports"),
+            ("2001:db8::2", Some("udp"), None, "needs a destination port"),
+            ("2001:db8::2", Some("256"), None, "0 to 255"),
+            ("2001:db8::2", None, Some(65_536), "not between"),
+            ("192.0.2.1", None, None, "different address families"),
+            ("", None, None, "not an IPv4"),
+        ] {
+            let request = TraceRequest {
+                source: "2001:db8::1".to_owned(),
+                destination: destination.to_owned(),
+                protocol: protocol.map(str::to_owned),
+                port,
+                ..TraceRequest::default()
+            };
+            let text =
+                TracedFlow::try_from(&request).map_or_else(|error| error, |it| it.key.to_string());
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Schema of session records and their collectors.
+
+use types::ClusterVersion;
+
+use super::authority::NAME;
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
+use crate::keyword::{Keyword, words};
+use crate::valid::RecordTransport;
+
+impl Keyword for RecordTransport {
+    const WORDS: &'static [(&'static str, Self)] = &[("tcp", Self::Tcp), ("udp", Self::Udp)];
+}
+
+/// A syslog facility code (RFC 5424 §6.2.1).
+#[derive(Clone, Copy)]
+pub(crate) struct Facility(pub(crate) u8);
+
+impl Keyword for Facility {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("local0", Self(16)),
+        ("local1", Self(17)),
+        ("local2", Self(18)),
+        ("local3", Self(19)),
+        ("local4", Self(20)),
+        ("local5", Self(21)),
+        ("local6", Self(22)),
+        ("local7", Self(23)),
+    ];
+}
+
+const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+    Leaf::new(name, kind, help).since(ClusterVersion::V16)
+}
+
+const PORT: Leaf = leaf("port", Kind::number(1, 65_535), "The collector's port.");
+const PROTOCOL: Leaf = leaf(
+    "protocol",
+    Kind::Choice(words::<RecordTransport>),
+    "The transport.",
+);
+
+/// The address of a collector.
+pub static ADDRESS: Leaf = leaf(
+    "ip-address",
+    Kind::Address,
+    "The collector's address, which each node's Linux must reach.",
+)
+.required();
+/// The port of an IPFIX collector.
+pub static IPFIX_PORT: Leaf = PORT.default("4739");
+/// The transport to an IPFIX collector.
+pub static IPFIX_PROTOCOL: Leaf = PROTOCOL.default("tcp");
+/// The interval between IPFIX templates.
+pub static TEMPLATE_REFRESH: Leaf = leaf(
+    "template-refresh-interval",
+    Kind::number(1, 1_800),
+    "Interval between templates over UDP.",
+)
+.default("60")
+.unit("s");
+/// The port of a syslog server.
+pub static SYSLOG_PORT: Leaf = PORT.default("514");
+/// The transport to a syslog server.
+pub static SYSLOG_PROTOCOL: Leaf = PROTOCOL.default("udp");
+/// The facility of syslog messages.
+pub static FACILITY: Leaf = leaf(
+    "facility",
+    Kind::Choice(words::<Facility>),
+    "The facility of the messages.",
+)
+.default("local0");
+/// Whether starts are recorded.
+pub static STARTS: Leaf = leaf(
+    "include-start-record",
+    Kind::Flag,
+    "Record the start and the takeover of a session, besides its end.",
+)
+.default("true");
+/// Whether denials are recorded.
+pub static DENIALS: Leaf = leaf(
+    "include-error-records",
+    Kind::Flag,
+    "Record first packets that policy or a limit refuses.",
+)
+.default("true");
+/// Whether records are OTLP logs.
+pub static OTLP: Leaf = leaf(
+    "opentelemetry",
+    Kind::Flag,
+    "Send the records to the router's OpenTelemetry collector, as logs.",
+)
+.default("false");
+
+/// An IPFIX collector.
+pub static IPFIX_COLLECTOR: Branch = Branch {
+    name: "ipfix-collector",
+    keys: &[&NAME],
+    items: &[
+        Item::Leaf(&DESCRIPTION),
+        Item::Leaf(&ADDRESS),
+        Item::Leaf(&IPFIX_PORT),
+        Item::Leaf(&IPFIX_PROTOCOL),
+        Item::Leaf(&TEMPLATE_REFRESH),
+    ],
+    since: ClusterVersion::V16,
+    help: "Receives session records as IPFIX.",
+};
+
+/// A syslog server.
+pub static SYSLOG_COLLECTOR: Branch = Branch {
+    name: "syslog-collector",
+    keys: &[&NAME],
+    items: &[
+        Item::Leaf(&DESCRIPTION),
+        Item::Leaf(&ADDRESS),
+        Item::Leaf(&SYSLOG_PORT),
+        Item::Leaf(&SYSLOG_PROTOCOL),
+        Item::Leaf(&FACILITY),
+    ],
+    since: ClusterVersion::V16,
+    help: "Receives session records as syslog messages.",
+};
+
+/// The settings for all collectors.
+pub static SESSION_RECORDS: Branch = Branch {
+    name: "session-records",
+    keys: &[],
+    items: &[Item::Leaf(&STARTS), Item::Leaf(&DENIALS), Item::Leaf(&OTLP)],
+    since: ClusterVersion::V16,
+    help: "Selects the session records that collectors receive.",
+};

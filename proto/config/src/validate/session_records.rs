@@ -1,0 +1,33 @@
+//! Validates the collectors of session records.
+
+use core::net::{IpAddr, Ipv4Addr};
+
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::session_records::{ADDRESS, IPFIX_COLLECTOR, SYSLOG_COLLECTOR};
+
+/// Each collector has its own queue on each node.
+const MAX_COLLECTORS: usize = 8;
+
+pub(super) fn check(authority: &Block, findings: &mut Findings) {
+    let collectors = authority
+        .blocks(&IPFIX_COLLECTOR)
+        .chain(authority.blocks(&SYSLOG_COLLECTOR));
+    for (index, collector) in collectors.enumerate() {
+        if index == MAX_COLLECTORS {
+            findings.error(collector.complain(
+                format!("there are more than {MAX_COLLECTORS} collectors of session records"),
+                "delete an ipfix-collector or a syslog-collector",
+            ));
+        }
+        let address: Option<IpAddr> = collector.peek(&ADDRESS);
+        if address
+            .is_some_and(|it| it.is_unspecified() || it.is_multicast() || it == Ipv4Addr::BROADCAST)
+        {
+            findings.error(collector.complain(
+                "its ip-address is not a unicast address",
+                "type the address of one host",
+            ));
+        }
+    }
+}
