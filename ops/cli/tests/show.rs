@@ -16,7 +16,7 @@ use ops::ApiError;
 use serde_json::Value;
 use tokio::net::UnixListener;
 
-const VIEWS: [&str; 28] = [
+const VIEWS: [&str; 29] = [
     "ha",
     "ha drift",
     "ha explain",

@@ -27,14 +27,16 @@ pub(crate) const CASES: &[Case] = &[
     case!(hooks_run_in_order_and_never_delay_a_takeover),
 ];
 
-/// Starts a pair whose nodes have `hooks` in `node.toml`, with `NODE` replaced by the node's name.
+/// Starts a pair whose nodes have `hooks` in `node.toml`, with `{node}` replaced by the node's name.
 fn start(sandbox: &Sandbox, hooks: &str, config: &str) -> Result<(Pair, Side)> {
     let edit = |name: &str, text: &str| {
         let side = Side::BOTH
             .into_iter()
             .find(|it| text.contains(&format!("node = \"{}\"", it.name())));
         match (name, side) {
-            ("node.toml", Some(side)) => format!("{text}\n{}", hooks.replace("NODE", side.name())),
+            ("node.toml", Some(side)) => {
+                format!("{text}\n{}", hooks.replace("{node}", side.name()))
+            }
             ("site.conf", _) => format!("{text}\n{config}"),
             _ => text.to_owned(),
         }

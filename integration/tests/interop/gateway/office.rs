@@ -189,9 +189,7 @@ fn works(pair: &Pair, active: Side, desks: &[Desk; 3], internet: &Host) -> Resul
             leases.contains(&desk.lease.address()?.to_string()),
             "{leases}"
         );
-        ensure!(
-            run(&desk.host, "ip -6 route show default")?.contains("via fe80::200:5eff:fe00:20a")
-        );
+        ensure!(run(&desk.host, "ip -6 route show default")?.contains("via fe80::5e00:20a"));
         desk.browses(active.name(), WAN_ADDRESS)?;
     }
     resolves(

@@ -20,10 +20,10 @@ use super::run;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(in_user_space),
-    case!(with_tc),
-    case!(with_xdp),
-    case!(with_xdp_and_inline_tags),
+    case!(in_user_space).exclusive(),
+    case!(with_tc).exclusive(),
+    case!(with_xdp).exclusive(),
+    case!(with_xdp_and_inline_tags).exclusive(),
 ];
 
 fn in_user_space(sandbox: &Sandbox) -> Result<()> {
@@ -75,6 +75,21 @@ fn add_vlan(pair: &Pair, trunk: &Trunk, vlan: u8, tenant: &str) -> Result<Host> 
     Ok(host)
 }
 
+/// Forwards port 8080 of the WAN address to the host in VLAN 20.
+fn add_port_forward(pair: &Pair) -> Result<()> {
+    pair.configure(
+        Side::A,
+        &[
+            "service web interface-address wan",
+            "service web transport tcp port-range 8080",
+            "service web scope public",
+            "router pair service-route web service-name web",
+            "router pair service-route web nat-target 198.19.20.100",
+        ],
+    )?;
+    pair.both_run_the_same().map(drop)
+}
+
 fn connection(from: &Host, to: &Host, address: Ipv4Addr) -> Result<(TcpStream, TcpStream)> {
     let listener = listener(to, address.into())?;
     let mut client = connect(from, listener.local_addr()?)?;
@@ -114,13 +129,19 @@ fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
     let staff = add_vlan(&pair, &trunk, 10, "lan")?;
     let servers = add_vlan(&pair, &trunk, 20, "lan")?;
     let guest = add_vlan(&pair, &trunk, 30, "guest")?;
+    add_port_forward(&pair)?;
     let lost = probe.lost(since)?;
-    ensure!(lost == 0, "adding VLANs lost {lost} packets");
+    ensure!(lost == 0, "the commits lost {lost} packets");
     drop(probe);
 
     // Large frames towards a VLAN need their offsets moved by the tag.
     run(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
+    let web = servers.run(|| std::net::TcpListener::bind((address(20), 8080)))??;
     let mut connections = [
+        (
+            connect(&pair.network.server, (WAN_ADDRESS, 8080).into())?,
+            web.accept()?.0,
+        ),
         connection(&staff, &pair.network.server, SERVER)?,
         connection(&staff, &servers, address(20))?,
     ];
@@ -133,7 +154,7 @@ fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
     a_flow_matches_only_in_its_vlan(&pair, active, &staff)?;
 
     pair.verdict(active, "protected")?;
-    pair.copied(2)?;
+    pair.copied(3)?;
     pair.fail(active)?;
     connections
         .iter_mut()

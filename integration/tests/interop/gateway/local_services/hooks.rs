@@ -20,12 +20,12 @@ role = "active"
 command = ["/nonexistent"]
 [[hook]]
 role = "active"
-command = ["/bin/sh", "-c", "(until [ -e /run/hold ]; do sleep 0.1; done; echo survived >>/run/NODE) & wait"]
+command = ["/bin/sh", "-c", "(until [ -e /run/hold ]; do sleep 0.1; done; echo survived >>/run/{node}) & wait"]
 timeout-ms = 200
 [[hook]]
 role = "active"
 group = "pair"
-command = ["/bin/sh", "-c", "echo last >>/run/NODE; exit 3"]
+command = ["/bin/sh", "-c", "echo last >>/run/{node}; exit 3"]
 "#;
 const ACTIVE: &str = "active pair $HOME; *\nlast\n";
 const STANDBY: &str = "standby pair $HOME; *\n";

@@ -43,11 +43,7 @@ fn slaac_host(pair: &Pair, trunk: &Trunk, vlan: u16) -> Result<Host> {
         "ip -6 address show -tentative",
         &format!("2001:db8:{vlan}:"),
     )?;
-    let route = prints(
-        &host,
-        "ip -6 route show default",
-        "via fe80::200:5eff:fe00:20a",
-    )?;
+    let route = prints(&host, "ip -6 route show default", "via fe80::5e00:20a")?;
     ensure!(
         route.contains("mtu 1400") && route.contains("pref high"),
         "{route}"

@@ -62,7 +62,7 @@ pub(super) fn the_wireguard_recipe_survives_a_node_failure(sandbox: &Sandbox) ->
     )?;
     let hook = block("toml")?
         .replace("/etc/tandem", "/run")
-        .replace("/etc/wireguard/wg0", "/run/wgNODE");
+        .replace("/etc/wireguard/wg0", "/run/wg{node}");
     let config = block("conf")?;
     let (_, node) = config
         .split_once("\n\n")
