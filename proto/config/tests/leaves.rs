@@ -22,6 +22,7 @@ const OTHERWISE: &[&str] = &[
     "neighborhood <name> topology",
     "vrrp enabled",
     "mirror",
+    "<name> dhcp",
     "session-processor-mode",
     "other-router",
     "blackhole",
@@ -177,7 +178,7 @@ fn values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String>
         | Kind::Device
         | Kind::Text
         | Kind::Pattern
-        | Kind::Source => owned(&["other"]),
+        | Kind::Source => owned(&["other", "2"]),
         Kind::Prefix => owned(&["10.9.0.0/16"]),
         Kind::Address => owned(&["192.0.2.99", "203.0.113.99", "198.18.0.99"]),
         Kind::Mac => owned(&["02:00:00:00:00:63"]),

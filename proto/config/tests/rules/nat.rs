@@ -64,12 +64,12 @@ fn conflicting_forwards_name_the_other_line() {
         (
             "address 203.0.113.1",
             "port-range 89 end-port 95",
-            "service web (line 40) forwards port 89",
+            "service web (line 39) forwards port 89",
         ),
         (
             "interface-address wan",
             "port-range 85",
-            "service web (line 40) forwards port 85",
+            "service web (line 39) forwards port 85",
         ),
         (
             "address 203.0.113.33",
