@@ -15,7 +15,8 @@ from prometheus_client.parser import text_string_to_metric_families
 READ, WRITE, ORDER = {"admin", "reader", "writer"}, {"admin", "writer"}, {"admin", "operator"}
 EVERYBODY = READ | ORDER | {"viewer"}
 ONLY = {
-    **{("GET", f"/config{it}"): READ for it in ["", "/compare", "/history", "/running"]},
+    **{("GET", f"/config{it}"): READ for it in ["", "/compare", "/history", "/running", "/schema"]},
+    ("POST", "/config/preview"): READ,
     **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
     **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace"]},
     **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket"]},

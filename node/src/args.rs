@@ -132,6 +132,8 @@ pub(crate) enum Command {
     Restore(bootstrap::restore::RestoreArgs),
     /// Write the configuration of a NAT pair from a few questions or options.
     Setup(cli::SetupArgs),
+    /// Create an administrator, enable the web page and print its URL.
+    CreateAdmin(cli::AdminArgs),
     /// Convert an SSR or keepalived configuration.
     Import(cli::ImportArgs),
     /// Check a configuration file, or a node.toml, without applying it.

@@ -92,6 +92,7 @@ fn main() -> ExitCode {
         Command::Backup(args) => bootstrap::backup::run(&args),
         Command::Restore(args) => bootstrap::restore::run(&args),
         Command::Setup(args) => cli::run_setup(&args),
+        Command::CreateAdmin(args) => client(cli::run_create_admin(args)),
         Command::Import(args) => cli::run_import(&args),
         Command::Validate(args) => cli::run_validate(&args, bootstrap::inspect),
     }

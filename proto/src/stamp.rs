@@ -45,6 +45,8 @@ stamped!(
     CommitConfigReply,
     CompareConfigReply,
     ConfigHistoryReply,
+    ConfigSchemaReply,
+    PreviewConfigReply,
     ConfigReply,
     ConfirmConfigReply,
     DrillReply,

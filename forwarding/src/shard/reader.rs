@@ -2,7 +2,7 @@
 //! packets.
 
 use session::table::Held;
-use types::{Direction, SessionId, SessionRecord, ShardSet, Volume};
+use types::{Direction, Instant, SessionId, SessionRecord, ShardSet, Volume};
 
 use crate::shard::replicate::TableReport;
 use crate::state::local::State;
@@ -30,6 +30,8 @@ pub struct Volumes {
     pub forward: Volume,
     /// Back to it.
     pub reverse: Volume,
+    /// When it expires unless a packet arrives; `None` on a standby.
+    pub expiry: Option<Instant>,
     /// Where its dialogue with a peer stands, if it has one.
     pub dialogue: Option<svr::dialogue::State>,
 }
@@ -67,17 +69,21 @@ impl TableReader<'_> {
         let table = &self.0.table;
         let volumes = |id: &SessionId| {
             let session = table.get(table.find(*id)?)?;
-            let volume = |direction| {
+            let mut last = None;
+            let mut volume = |direction| {
                 let mut volume = session.volume(direction);
                 if session.is_offloaded(direction) {
                     let (ingress, key) = (session.arrives_at(direction), session.key(direction));
-                    volume.add(out.repeated(ingress, &key).volume);
+                    let usage = out.repeated(ingress, &key);
+                    volume.add(usage.volume);
+                    last = last.max(usage.last);
                 }
                 volume
             };
             let volumes = Volumes {
                 forward: volume(Direction::Forward),
                 reverse: volume(Direction::Reverse),
+                expiry: table.expiry(session, last),
                 dialogue: session.peered().map(|it| it.dialogue.state()),
             };
             Some((*id, volumes))

@@ -62,6 +62,12 @@ pub(crate) const CASES: &[Case] = &[
         run(it, "page")
     })
     .exclusive(),
+    Case::new("traffic_follows_the_forms_of_the_page", |it| {
+        run(it, "forms")
+    }),
+    Case::new("one_command_enables_the_first_login", |it| {
+        run(it, "first_login")
+    }),
     Case::new("websocket_sessions_pass_between_versions", |it| {
         run(it, "skew")
     })
@@ -92,6 +98,7 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
         .map(str::to_owned)
         .collect();
     let (mut pair, mut fast_clock) = (start(sandbox, script, arbiter, &lines)?, None);
+    let vlan = (script == "forms").then(|| vlan_host(&pair)).transpose()?;
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
     listener.set_nonblocking(true)?;
     let mut command = Command::new(python);
@@ -102,6 +109,10 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
     command
         .env("TANDEM_PROGRAM", program())
         .env("TANDEM_SCREENSHOTS", target.join("screenshots"));
+    command.envs(
+        vlan.iter()
+            .map(|(_, host)| ("TANDEM_VLAN_HOST", host.netns().path())),
+    );
     let mut child = pair.network.witness.spawn(command)?;
     let (orders, _) = wait::until("the script to begin", || Ok(Some(listener.accept()?)))?;
     for order in BufReader::new(&orders).lines() {
@@ -117,6 +128,14 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
         words[1]
     );
     pair.check_running()
+}
+
+/// Makes the LAN a trunk, and adds an unconfigured host in VLAN 30.
+fn vlan_host(pair: &Pair) -> Result<(lab::Trunk, lab::host::Host)> {
+    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    let trunk = lab::Trunk::new(&pair.network.switch, "lan", &[30])?;
+    let host = trunk.host(&pair.network.switch, "guest", 30)?;
+    Ok((trunk, host))
 }
 
 fn start(sandbox: &Sandbox, script: &str, arbiter: Arbiter, lines: &[String]) -> Result<Pair> {
@@ -174,6 +193,7 @@ fn follow(
         ("plug-in", Member::Node(side)) => pair.network.plug_in(side)?,
         // A network namespace, for `nsenter`.
         ("host", _) => return Ok(pair.host(member).netns().path().display().to_string()),
+        ("server", _) => return Ok(pair.network.server.netns().path().display().to_string()),
         ("client", _) => return Ok(pair.network.client.netns().path().display().to_string()),
         _ => bail!("no such order"),
     }

@@ -4,5 +4,7 @@ pub(crate) mod applied;
 pub(crate) mod commit;
 pub(crate) mod history;
 pub(crate) mod impact;
+pub(crate) mod preview;
 pub(crate) mod proposal;
+pub(crate) mod schema;
 mod session_impact;

@@ -8,7 +8,8 @@ use alarms::{Note, Topic};
 use ops::{Answer, ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 use proto::ops::{
     AcknowledgeAlarmsReply, AlarmsReply, CompareConfigReply, ConfigHistoryReply, ConfigReply,
-    ConfirmConfigReply, EventsReply, Report, RetentionReply, StatsHistoryReply,
+    ConfigSchemaReply, ConfirmConfigReply, EventsReply, PreviewConfigReply, PreviewConfigRequest,
+    Report, RetentionReply, StatsHistoryReply,
 };
 use raft::seam::Failure;
 use tokio::sync::Mutex;
@@ -19,6 +20,8 @@ use types::alarm::Severity;
 use super::Api;
 use super::configure::commit::{answer_committed, run_blocking};
 use super::configure::history::{answer_compare, answer_config_history, confirm_config};
+use super::configure::preview::preview_config;
+use super::configure::schema::config_schema;
 use super::request::alarms::acknowledge_alarms;
 use super::retention::{answer_retention, answer_stats_history};
 use crate::peer::rpc::Request;
@@ -114,6 +117,15 @@ impl ManagementPort for Api {
     ) -> Answer<'_, CompareConfigReply> {
         let owned = self.clone();
         Box::pin(run_blocking(move || answer_compare(&owned.view, old, new)))
+    }
+
+    fn preview(&self, request: PreviewConfigRequest) -> Answer<'_, PreviewConfigReply> {
+        let state = self.view.cluster.control.state();
+        Box::pin(run_blocking(move || preview_config(&state, request)))
+    }
+
+    fn config_schema(&self) -> ConfigSchemaReply {
+        config_schema()
     }
 
     fn confirm(&self, by: Caller) -> Answer<'_, ConfirmConfigReply> {

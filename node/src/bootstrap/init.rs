@@ -60,7 +60,8 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     Ok(CommandOutput {
         text: format!(
             "Cluster {} is created, and this machine is its node {}.\nAuthority: {fingerprint}\nWritten: {file} \
-             and {}\nNext: tandem node --config {file}\nThen, for each other machine: tandem cluster token\n{}",
+             and {}\nNext: tandem node --config {file}\nThen, for each other machine: tandem cluster token\n\
+             For the web page: tandem create-admin\n{}",
             subject.cluster,
             subject.member,
             places.folder.display(),

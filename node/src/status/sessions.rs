@@ -42,9 +42,19 @@ pub(crate) async fn answer_sessions(
             |interface| interface.name.to_string(),
         )
     };
-    let ids = selection.ids();
+    let nodes = ctx.site.nodes().into_iter();
+    let nodes: Vec<_> = nodes
+        .map(|id| (u32::from(id.0), ctx.site.name(id)))
+        .collect();
+    let (ids, now) = (selection.ids(), ctx.clock.now());
     let mut reply = selection.reply(ctx.clock.unix_millis(), name, volume);
     for (session, id) in reply.sessions.iter_mut().zip(ids) {
+        let expiry = volumes.get(&id).and_then(|it| it.expiry);
+        session.expires_in_ms =
+            expiry.map(|at| crate::process::format::millis(at.saturating_since(now)));
+        if let Some((_, name)) = nodes.iter().find(|(id, _)| *id == session.owner) {
+            session.owner_name.clone_from(name);
+        }
         let state = volumes.get(&id).and_then(|it| it.dialogue);
         if let Some((peer, state)) = session.peer.as_mut().zip(state) {
             state.as_str().clone_into(&mut peer.state);

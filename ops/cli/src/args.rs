@@ -354,15 +354,23 @@ pub struct SessionsArgs {
     /// Only this protocol: tcp, udp, icmp, icmpv6, gre, esp or a number.
     #[arg(long, value_name = "PROTOCOL")]
     pub protocol: Option<Protocol>,
-    /// Only sessions with this address on either side, translated or not.
-    #[arg(long, value_name = "IP")]
-    pub address: Option<IpAddr>,
+    /// Only sessions with this address or prefix on either side, translated or not.
+    #[arg(long, value_name = "IP", value_parser = address_or_prefix)]
+    pub address: Option<String>,
     /// Only sessions with this port (or ICMP identifier) on either side, translated or not.
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
     /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
+}
+
+/// Checks the text and keeps it, because an older node accepts an address only without a prefix length.
+fn address_or_prefix(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.parse::<IpAddr>().is_ok() || text.parse::<ipnet::IpNet>().is_ok();
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected an IP address or prefix")
 }
 
 /// `tandem show config`.

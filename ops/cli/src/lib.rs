@@ -10,6 +10,7 @@
 //!
 //! All router state comes from the API; this crate only presents it.
 
+mod admin;
 mod args;
 mod client;
 mod configure;
@@ -17,6 +18,7 @@ mod failure;
 mod flows;
 mod import;
 mod members;
+mod password;
 mod regular_file;
 mod render;
 mod request;
@@ -28,6 +30,7 @@ mod top;
 mod validate;
 mod view;
 
+pub use admin::{AdminArgs, run_create_admin};
 pub use args::{
     AlarmsArgs, AlarmsRequest, CommitOptions, Detail, DeviceInterfaceArgs, EventsArgs, MetricsView,
     Since, StatsArgs, StatsRequest, SystemArgs,

@@ -95,6 +95,7 @@ On node b, with that token:
   tandem cluster join --token TOKEN --node b --address {b}:7400 --ha-link ha0={b}:7401,{a}:7401
   systemctl enable --now tandem
   tandem show ha
+For the web page, run 'tandem create-admin --interface lan'.
 To add a witness, start with 'tandem cluster token --kind witness'.
 ")
 }

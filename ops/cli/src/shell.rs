@@ -16,6 +16,8 @@ mod parse;
 mod secret;
 mod terminal;
 
+pub(crate) use secret::ask as ask_password;
+
 pub use parse::with_dashes;
 
 use std::io::{self, IsTerminal as _};

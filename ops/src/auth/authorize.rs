@@ -16,7 +16,9 @@ impl Requirement {
     /// A call that is not named here takes everything. So do those that let a machine in, which learns all secrets.
     pub(crate) fn of(method: &str) -> Self {
         match method {
-            _ if method.starts_with("ShowConfig") || method == "CompareConfig" => {
+            _ if method.starts_with("ShowConfig")
+                || matches!(method, "CompareConfig" | "PreviewConfig") =>
+            {
                 Self::One(Capability::ConfigRead)
             }
             "Trace" | "ShowServices" | "ShowTenants" => Self::One(Capability::ConfigRead),

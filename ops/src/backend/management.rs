@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use proto::ops::{
     AcknowledgeAlarmsReply, AlarmsReply, CompareConfigReply, ConfigHistoryReply, ConfigReply,
-    ConfirmConfigReply, EventsReply, Report, RetentionReply, StatsHistoryReply,
+    ConfigSchemaReply, ConfirmConfigReply, EventsReply, PreviewConfigReply, PreviewConfigRequest,
+    Report, RetentionReply, StatsHistoryReply,
 };
 use serde::{Deserialize, Serialize};
 use types::Revision;
@@ -33,6 +34,10 @@ pub trait ManagementPort: Send + Sync {
         old: Option<Revision>,
         new: Option<Revision>,
     ) -> Answer<'_, CompareConfigReply>;
+    /// Edits and validates a candidate without committing it.
+    fn preview(&self, request: PreviewConfigRequest) -> Answer<'_, PreviewConfigReply>;
+    /// Describes every setting.
+    fn config_schema(&self) -> ConfigSchemaReply;
     /// Ends the trial of the running configuration.
     fn confirm(&self, by: Caller) -> Answer<'_, ConfirmConfigReply>;
     /// The newest configuration that is agreed on.

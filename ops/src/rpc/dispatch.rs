@@ -189,7 +189,7 @@ fn routes(place: &NodeSlot) -> Routes {
     };
     Routes::new(OperatorServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
         .add_service(FlowsServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
-        .add_service(ManagementServer::new(api()))
+        .add_service(ManagementServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
         .add_service(MembersServer::new(MembersApi {
             place: place.clone(),
         }))

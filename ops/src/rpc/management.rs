@@ -6,10 +6,10 @@ use proto::ops::management_server::Management;
 use proto::ops::{
     AcknowledgeAlarmsReply, AcknowledgeAlarmsRequest, AlarmsReply, CatalogMetric, CatalogReply,
     ClearStatsReply, ClearStatsRequest, CompareConfigReply, CompareConfigRequest,
-    ConfigHistoryReply, ConfigReply, ConfirmConfigReply, ConfirmConfigRequest, EventsReply,
-    QueryStatsRequest, RetentionReply, ShowAlarmsRequest, ShowCatalogRequest,
-    ShowConfigCommittedRequest, ShowConfigHistoryRequest, ShowEventsRequest, ShowRetentionRequest,
-    StatsHistoryReply,
+    ConfigHistoryReply, ConfigReply, ConfigSchemaReply, ConfirmConfigReply, ConfirmConfigRequest,
+    EventsReply, PreviewConfigReply, PreviewConfigRequest, QueryStatsRequest, RetentionReply,
+    ShowAlarmsRequest, ShowCatalogRequest, ShowConfigCommittedRequest, ShowConfigHistoryRequest,
+    ShowConfigSchemaRequest, ShowEventsRequest, ShowRetentionRequest, StatsHistoryReply,
 };
 use tonic::{Request, Status};
 use types::Revision;
@@ -54,6 +54,22 @@ impl Management for Api {
         let CompareConfigRequest { old, new } = request.into_inner();
         self.answer(self.port()?.compare(old.map(Revision), new.map(Revision)))
             .await
+    }
+
+    async fn preview_config(
+        &self,
+        request: Request<PreviewConfigRequest>,
+    ) -> Reply<PreviewConfigReply> {
+        self.answer_within(MUTATION_TIMEOUT, self.port()?.preview(request.into_inner()))
+            .await
+    }
+
+    async fn show_config_schema(
+        &self,
+        _: Request<ShowConfigSchemaRequest>,
+    ) -> Reply<ConfigSchemaReply> {
+        let reply = self.port()?.config_schema();
+        self.answer(Box::pin(async { Ok(reply) })).await
     }
 
     async fn confirm_config(

@@ -14,6 +14,7 @@ use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use proto::AdmittedConnection;
 use recovery::{Limits, network_of};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -37,6 +38,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const UNREAD: Duration = Duration::from_secs(30);
 /// What the kernel holds for one client. Left to itself it would hide a slow one behind megabytes.
 const SEND_BUFFER: u32 = 128 << 10;
+/// A closing connection is dropped after this time without data.
+const LINGER: Duration = Duration::from_secs(2);
 const BACKLOG: u32 = 1_024;
 /// After the kernel could give no connection.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -189,10 +192,19 @@ async fn serve(
     http.timer(TokioTimer::new())
         .header_read_timeout(TIMEOUT)
         .max_buf_size(64 << 10);
-    http.serve_connection(TokioIo::new(stream), service)
-        .with_upgrades()
-        .await
-        .ok()
+    let mut connection = http
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
+    (&mut connection).await.ok()?;
+    let (socket, _) = connection.into_parts()?.io.into_inner().into_inner();
+    tokio::time::timeout(TIMEOUT, drain(socket)).await.ok()
+}
+
+/// Discards the rest of a refused request. Closing with unread data would reset the connection before the client
+/// has read the response (RFC 9112 §9.6).
+async fn drain(mut socket: impl AsyncRead + Unpin) {
+    let mut buffer = vec![0; 64 << 10];
+    while let Ok(Ok(1..)) = tokio::time::timeout(LINGER, socket.read(&mut buffer)).await {}
 }
 
 #[cfg(test)]

@@ -4,8 +4,9 @@
 use ops::{Answer, ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 use proto::ops::{
     AcknowledgeAlarmsReply, Alarm, AlarmsReply, CompareConfigReply, ConfigChange,
-    ConfigHistoryReply, ConfigVersion, ConfirmConfigReply, Event, EventsReply, Gap, KeptMetric,
-    RetentionReply, RetentionTier, SeriesHistory, StatPoint, StatsHistoryReply,
+    ConfigHistoryReply, ConfigSchemaReply, ConfigVersion, ConfirmConfigReply, Event, EventsReply,
+    Gap, KeptMetric, PreviewConfigReply, PreviewConfigRequest, RetentionReply, RetentionTier,
+    SeriesHistory, StatPoint, StatsHistoryReply,
 };
 use types::Revision;
 use types::access::{Caller, Credentials};
@@ -72,6 +73,17 @@ impl ManagementPort for Sample {
 
     fn committed(&self) -> Answer<'_, proto::ops::ConfigReply> {
         ops::Node::config(self, None)
+    }
+
+    fn preview(&self, request: PreviewConfigRequest) -> Answer<'_, PreviewConfigReply> {
+        ready(PreviewConfigReply {
+            text: request.text.unwrap_or_default(),
+            ..PreviewConfigReply::default()
+        })
+    }
+
+    fn config_schema(&self) -> ConfigSchemaReply {
+        ConfigSchemaReply::default()
     }
 
     fn confirm(&self, _: Caller) -> Answer<'_, ConfirmConfigReply> {

@@ -68,6 +68,18 @@ impl Table {
         true
     }
 
+    /// When `session` expires unless a packet arrives; `None` on a standby. `offloaded` is its last fast path packet.
+    pub fn expiry(&self, session: &Session, offloaded: Option<Instant>) -> Option<Instant> {
+        let ownership = self.ownership(session.id());
+        let last = session
+            .last_seen()
+            .max(ownership.since)
+            .max(offloaded.unwrap_or_default());
+        ownership
+            .is_running
+            .then(|| last + session.idle_timeout_under(&self.limits))
+    }
+
     /// Takes a session out of everything, without telling the cluster.
     pub(super) fn take_out(&mut self, place: u32) -> Option<SessionRecord> {
         let mut session = self.detach(place)?;

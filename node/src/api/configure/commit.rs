@@ -120,6 +120,12 @@ async fn examine(ctx: &Api, proposal: &Arc<Proposal>) -> Result<CommitConfigRepl
     Ok(CommitConfigReply {
         impact,
         after_restart: restart_reasons(&ctx.view, &checked.valid),
+        warnings: checked
+            .valid
+            .warnings()
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         unchecked: unchecked?,
         ..reply
     })

@@ -16,7 +16,7 @@ use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
 
 /// Most changes and conflicts in a reply.
-const LISTED: usize = 1_000;
+pub(super) const LISTED: usize = 1_000;
 /// For how long a configuration may be on trial.
 const TRIALS: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(24);

@@ -4,40 +4,17 @@ use std::io::{self, IsTerminal as _};
 
 use config::edit::{Edit, Path, PathError};
 use config::schema::Leaf;
-use config::schema::access::{KEY_HASH, MINIMUM_LENGTH, PASSWORD_HASH};
+use config::schema::access::{KEY_HASH, KEY_USER, PASSWORD_HASH, SCOPE};
 use crossterm::event::{KeyCode, KeyModifiers};
 
 use super::terminal::{Raw, key};
-use super::{LineError, Outcome, Shell, cannot, said};
+use super::{LineError, Outcome, Shell, said};
+use crate::password;
 
 impl Shell {
     pub(super) async fn set_password(&mut self, user: String) -> Outcome {
         let path = within(&["access-management", "user", &user])?;
-        let typed = self
-            .draft()
-            .await?
-            .candidate
-            .values(&within(&["password-policy"])?, &MINIMUM_LENGTH)
-            .pop();
-        let shortest = typed
-            .as_deref()
-            .or(MINIMUM_LENGTH.default_value())
-            .and_then(|it| it.parse().ok())
-            .unwrap_or_default();
-        let password = ask("New password: ").map_err(cannot)?;
-        if password.chars().count() < shortest {
-            return Err(cannot(format!(
-                "the password must have at least {shortest} characters"
-            )));
-        }
-        // In a script too: else a line that was meant as a command would become a password.
-        if ask("Retype password: ").map_err(cannot)? != password {
-            return Err(cannot(
-                "passwords do not match; in a script, put the password on each of the next two lines",
-            ));
-        }
-        let hash = access::hash_password(&password, &rand::random())
-            .ok_or_else(|| cannot("the password is too long"))?;
+        let hash = password::hash(&password::read_new(&self.draft().await?.candidate, ask)?)?;
         self.keep(
             path,
             &PASSWORD_HASH,
@@ -50,9 +27,17 @@ impl Shell {
     pub(super) async fn create_key(&mut self, name: String) -> Outcome {
         let path = within(&["access-management", "api-key", &name])?;
         let (key, hash) = access::new_key(&rand::random());
-        let text = format!(
-            "{key}\nSave this key: it cannot be shown again. Set its user and scope, then commit:\n  {path}\n"
-        );
+        let candidate = &self.draft().await?.candidate;
+        let missing = [&KEY_USER, &SCOPE]
+            .into_iter()
+            .filter(|leaf| candidate.values(&path, leaf).is_empty());
+        let missing: Vec<_> = missing.map(|leaf| leaf.name).collect();
+        let next = if missing.is_empty() {
+            "Commit to activate it.".to_owned()
+        } else {
+            format!("Set its {}, then commit:\n  {path}", missing.join(" and "))
+        };
+        let text = format!("{key}\nSave this key: it cannot be shown again. {next}\n");
         self.keep(path, &KEY_HASH, hash, text).await
     }
 
@@ -83,7 +68,7 @@ fn within(words: &[&str]) -> Result<Path, LineError> {
 
 /// A line that is not shown while it is typed; from a script, its next line.
 #[expect(clippy::wildcard_enum_match_arm, reason = "a keyboard has many keys")]
-pub(super) fn ask(question: &str) -> io::Result<String> {
+pub(crate) fn ask(question: &str) -> io::Result<String> {
     if !io::stdin().is_terminal() {
         return io::stdin()
             .lines()

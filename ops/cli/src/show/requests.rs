@@ -59,7 +59,7 @@ pub(super) fn sessions(args: &SessionsArgs) -> ShowSessionsRequest {
         service: args.service.clone(),
         tenant: args.tenant.clone(),
         protocol: args.protocol.map(|protocol| u32::from(protocol.0)),
-        address: args.address.map(|address| address.to_string()),
+        address: args.address.clone(),
         port: args.port.map(u32::from),
         by_peer: args.part.as_deref() == Some("recovery"),
         id: args.by_id.clone(),

@@ -111,11 +111,18 @@ pub(crate) fn one_session(reply: &SessionsReply, _: ViewOptions) -> String {
     let one = |it: &Session| {
         let redundancy = match it.version {
             0 => "LOCAL".to_owned(),
+            version if !it.owner_name.is_empty() => format!(
+                "version {version} of node {}, epoch {}",
+                it.owner_name, it.epoch
+            ),
             version => format!(
                 "version {version} of member {}, epoch {}",
                 it.owner, it.epoch
             ),
         };
+        let left = it
+            .expires_in_ms
+            .map(|ms| format!(", {} s left", ms / 1_000));
         let peer = it.peer.as_ref();
         let lines = [
             ("Service Name", it.service.clone()),
@@ -125,7 +132,10 @@ pub(crate) fn one_session(reply: &SessionsReply, _: ViewOptions) -> String {
             ("Session State", it.state.clone()),
             ("Redundancy State", redundancy),
             ("Uptime", uptime(it.uptime_ms)),
-            ("Timeout", format!("{} s", it.timeout_ms / 1_000)),
+            (
+                "Timeout",
+                format!("{} s{}", it.timeout_ms / 1_000, left.unwrap_or_default()),
+            ),
             ("Forward Flow", or_unknown(it.forward.as_ref().map(flow))),
             ("Reverse Flow", or_unknown(it.reverse.as_ref().map(flow))),
         ];

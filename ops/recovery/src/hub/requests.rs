@@ -147,7 +147,7 @@ impl Hub {
                 self.subscribe(id, wishes, role)
             }
             Body::Unsubscribe(wishes)
-                if role > Role::Anonymous || wishes.as_deref().is_some_and(is_public) =>
+                if role > Role::Anonymous || wishes.as_deref().is_none_or(is_public) =>
             {
                 Ok(Some(self.unsubscribe(id, wishes.as_deref())))
             }

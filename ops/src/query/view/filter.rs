@@ -2,6 +2,7 @@
 
 use std::net::{AddrParseError, IpAddr};
 
+use ipnet::IpNet;
 use proto::ops::{ShowFibRequest, ShowRibRequest, ShowSessionsRequest};
 use types::{Name, Protocol, SessionId, SessionRecord};
 
@@ -19,8 +20,8 @@ pub struct SessionFilter {
     pub tenant: Option<Name>,
     /// IP protocol.
     pub protocol: Option<Protocol>,
-    /// An address that either direction carries.
-    pub address: Option<IpAddr>,
+    /// A prefix that holds an address of either direction.
+    pub address: Option<IpNet>,
     /// A port or ICMP identifier that either direction carries.
     pub port: Option<u16>,
     /// Only those that go by a peer.
@@ -43,6 +44,9 @@ pub enum InvalidFilter {
         #[source]
         cause: AddrParseError,
     },
+    /// Not an address with a prefix length.
+    #[error("'{0}' is not an IP prefix, such as 192.0.2.0/24")]
+    Prefix(String),
     /// Not 32 hexadecimal digits.
     #[error("invalid session id '{0}': see the first column of 'tandem show sessions'")]
     Id(String),
@@ -102,6 +106,14 @@ fn address(text: String) -> Result<IpAddr, InvalidFilter> {
         .map_err(|cause| InvalidFilter::Address { text, cause })
 }
 
+fn prefix(text: String) -> Result<IpNet, InvalidFilter> {
+    if text.contains('/') {
+        text.parse().map_err(|_| InvalidFilter::Prefix(text))
+    } else {
+        address(text).map(IpNet::from)
+    }
+}
+
 fn id(text: String) -> Result<SessionId, InvalidFilter> {
     let digits = text.replace('-', "");
     let id = u128::from_str_radix(&digits, 16)
@@ -128,7 +140,7 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
             service: request.service.map(Name::from),
             tenant: request.tenant.map(Name::from),
             protocol: request.protocol.map(protocol).transpose()?,
-            address: request.address.map(address).transpose()?,
+            address: request.address.map(prefix).transpose()?,
             port: request.port.map(port).transpose()?,
         })
     }
@@ -160,7 +172,7 @@ impl SessionFilter {
                 .is_none_or(|protocol| context.protocol == protocol)
             && self
                 .address
-                .is_none_or(|address| ends.iter().any(|end| end.ip == address))
+                .is_none_or(|prefix| ends.iter().any(|end| prefix.contains(&end.ip)))
             && self
                 .port
                 .is_none_or(|port| ends.iter().any(|end| end.port == port))
@@ -186,6 +198,8 @@ mod tests {
             ("192.0.2.10", 5000, true),
             ("198.51.100.1", 25_000, true),
             ("192.0.2.11", 5000, false),
+            ("192.0.2.0/24", 5000, true),
+            ("192.0.2.128/25", 5000, false),
             ("192.0.2.10", 5001, false),
         ] {
             let asked = ShowSessionsRequest {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::HttpBody as _;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
@@ -387,6 +388,17 @@ pub(in crate::web) async fn object(
 }
 
 async fn bytes(body: axum::body::Body, most: usize) -> Result<axum::body::Bytes, Problem> {
+    let too_large = || {
+        Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too-large",
+            format!("the request body is limited to {most} bytes"),
+        )
+    };
+    // Check Content-Length first, because reading the body sends "100 Continue".
+    if usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX) > most {
+        return Err(too_large());
+    }
     let bytes = tokio::time::timeout(TIMEOUT, axum::body::to_bytes(body, most)).await;
     let bytes = bytes.map_err(|_| {
         Problem::new(
@@ -395,13 +407,7 @@ async fn bytes(body: axum::body::Body, most: usize) -> Result<axum::body::Bytes,
             "timed out reading the request body",
         )
     })?;
-    bytes.map_err(|_| {
-        Problem::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "too-large",
-            format!("the request body is limited to {most} bytes"),
-        )
-    })
+    bytes.map_err(|_| too_large())
 }
 
 pub(in crate::web) fn reply_with(value: &Value) -> Response {

@@ -9,7 +9,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
 use serde_json::{Map, Value};
 use tonic::Status;
 use tonic::body::Body;
-use types::access::Caller;
+use types::access::{Caller, Capability};
 
 use super::json;
 use crate::auth::authorize::Requirement;
@@ -32,7 +32,11 @@ pub(in crate::web) struct Route {
 impl Route {
     /// Whether an `Idempotency-Key` counts. What anybody may do is harmless twice, and is not to take the room of orders.
     pub(in crate::web) fn is_executed_once(&self) -> bool {
-        self.method != Method::GET && Requirement::of(self.call) != Requirement::Nothing
+        self.method != Method::GET
+            && !matches!(
+                Requirement::of(self.call),
+                Requirement::Nothing | Requirement::One(Capability::ConfigRead)
+            )
     }
 }
 
@@ -98,6 +102,8 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     get("/config/compare", "CompareConfig"),
     get("/config/history", "ShowConfigHistory"),
     get("/config/running", "ShowConfig"),
+    get("/config/schema", "ShowConfigSchema"),
+    post("/config/preview", "PreviewConfig"),
     post("/config/confirm", "ConfirmConfig"),
     post("/config/drop-candidates", "DropCandidates"),
     route(Method::GET, "/sessions", "ShowSessions", RouteKind::Pages("sessions")),

@@ -1,0 +1,80 @@
+//! Edits, merges and validates a candidate that the client stores.
+//!
+//! Revisions are read with their secrets hidden, so no reply depends on a stored secret.
+
+use config::edit::{Side, diff, merge};
+use config::secrets::{hide, pretend};
+use config::{Candidate, Problem};
+use ops::ApiError;
+use proto::ops::{ConfigConflict, ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
+use raft_state::ControlState;
+use types::Revision;
+
+use super::history::{kept, told, tree};
+use super::proposal::{LISTED, edited};
+use crate::process::format::refused;
+
+pub(crate) fn preview_config(
+    state: &ControlState,
+    request: PreviewConfigRequest,
+) -> Result<PreviewConfigReply, ApiError> {
+    let revision = state.revision();
+    let base = request.base.map_or(revision, Revision);
+    let record = kept(state, base)?;
+    let mut original = tree(record)?.hidden();
+    let mut reply = PreviewConfigReply {
+        base: base.0,
+        revision: revision.0,
+        text: request.text.unwrap_or_else(|| hide(&record.text)),
+        ..PreviewConfigReply::default()
+    };
+    if !request.edits.is_empty() {
+        reply.text = edited(parse(&reply.text)?, &request.edits)?;
+    }
+    if request.rebase && base != revision {
+        let newest = tree(kept(state, revision)?)?.hidden();
+        let merged = merge(&original, &parse(&reply.text)?, &newest, Side::Ours);
+        let conflicts = merged.conflicts.into_iter().take(LISTED);
+        reply.conflicts = conflicts
+            .map(|it| ConfigConflict {
+                path: it.path,
+                base: it.base,
+                yours: it.ours,
+                running: it.theirs,
+            })
+            .collect();
+        (reply.base, reply.text, original) =
+            (revision.0, config::render(&merged.candidate), newest);
+    }
+    if let Ok(candidate) = config::parse(&reply.text) {
+        let changes = diff(&original, &candidate);
+        reply.change_count = changes.len().try_into().unwrap_or(u64::MAX);
+        reply.changes = changes.iter().take(LISTED).map(told).collect();
+        reply.json = Some(config::json::write(&candidate).to_string());
+    }
+    let (_, problems) = config::examine(&pretend(&reply.text));
+    reply.problems = problems.listed().iter().map(problem).collect();
+    Ok(reply)
+}
+
+fn parse(text: &str) -> Result<Candidate, ApiError> {
+    config::parse(text)
+        .map_err(|_| refused("the candidate's text has syntax errors: correct them first"))
+}
+
+fn problem(problem: &Problem) -> ConfigProblem {
+    ConfigProblem {
+        severity: if problem.is_error() {
+            "error"
+        } else {
+            "warning"
+        }
+        .to_owned(),
+        line: problem.at.map(|at| at.line),
+        column: problem.at.map(|at| at.column),
+        path: problem.path.clone(),
+        value: problem.value.clone(),
+        reason: problem.reason.clone(),
+        next_step: problem.next_step.clone(),
+    }
+}

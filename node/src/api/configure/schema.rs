@@ -1,0 +1,56 @@
+//! Describes the configuration schema for clients that build forms from it.
+
+use config::schema::{Item, Kind, Leaf, Place, Presence, walk};
+use proto::ops::{ConfigSchemaReply, SchemaItem};
+
+pub(crate) fn config_schema() -> ConfigSchemaReply {
+    ConfigSchemaReply {
+        items: walk().map(|place| item(&place)).collect(),
+        ..ConfigSchemaReply::default()
+    }
+}
+
+fn item(place: &Place) -> SchemaItem {
+    let (kind, details) = match place.item {
+        Item::Branch(branch) if branch.keys.is_empty() => ("container", SchemaItem::default()),
+        Item::Branch(_) => ("list", SchemaItem::default()),
+        Item::Leaf(leaf) if place.is_key => (
+            "key",
+            SchemaItem {
+                required: true,
+                ..values(leaf)
+            },
+        ),
+        Item::Leaf(leaf) if leaf.is_list() => ("leaf-list", values(leaf)),
+        Item::Leaf(leaf) => ("leaf", values(leaf)),
+    };
+    SchemaItem {
+        name: place.item.name().to_owned(),
+        depth: place.depth.try_into().unwrap_or(u32::MAX),
+        kind: kind.to_owned(),
+        help: place.item.help().to_owned(),
+        ..details
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "other kinds are free text")]
+fn values(leaf: &Leaf) -> SchemaItem {
+    let (choices, reference) = match leaf.kind {
+        Kind::Flag => (vec!["true", "false"], None),
+        Kind::Choice(words) => (words(), None),
+        Kind::Only(word) => (vec![word], None),
+        Kind::Reference(list) => (Vec::new(), Some(list)),
+        Kind::Source => (Vec::new(), Some("tenant")),
+        _ => (Vec::new(), None),
+    };
+    SchemaItem {
+        format: leaf.kind.describe(),
+        choices: choices.into_iter().map(str::to_owned).collect(),
+        reference: reference.map(str::to_owned),
+        default_value: leaf.default_value().map(str::to_owned),
+        unit: leaf.unit.to_owned(),
+        required: matches!(leaf.presence, Presence::Required | Presence::AtLeastOne),
+        secret: leaf.kind.is_secret(),
+        ..SchemaItem::default()
+    }
+}

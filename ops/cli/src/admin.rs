@@ -1,0 +1,265 @@
+//! `tandem create-admin`: commits an administrator and the API's addresses, and prints the web page's URLs.
+
+use std::fmt::Display;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use config::edit::{Edit, Path};
+use config::schema::access::{CAPABILITY, PASSWORD_HASH, RESOURCE};
+use config::schema::node::MIRROR;
+use config::valid::Router;
+use config::{Candidate, quote};
+use proto::ops::{CommitConfigRequest, ShowConfigCommittedRequest};
+
+use crate::args::DEFAULT_SOCKET;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::password;
+use crate::show::{Page, print};
+
+const ROLE: &str = "administrator";
+const CAPABILITIES: [&str; 2] = ["config-write", "provisioning"];
+/// Five bits per character, without characters that look alike.
+const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
+const GENERATED_LENGTH: usize = 20;
+
+/// `tandem create-admin`.
+#[derive(clap::Args, Clone, Debug)]
+#[command(
+    after_help = "A new user gets a random password, which is printed once. An existing user keeps theirs.
+A node that has no api-address and no --address listens on 127.0.0.1.
+
+Examples:
+  tandem create-admin --interface lan
+  tandem create-admin ann --address a=198.18.0.1 --address b=198.18.0.2 --ask-password"
+)]
+pub struct AdminArgs {
+    /// The user's name.
+    #[arg(default_value = "admin")]
+    name: String,
+    /// Serve the page on this network-interface, to the hosts in its subnets.
+    #[arg(long, value_name = "NAME")]
+    interface: Option<String>,
+    /// Serve the page on this management address of a node. Repeat it for the other node.
+    #[arg(long, value_name = "NODE=IP", value_parser = node_address)]
+    address: Vec<(String, IpAddr)>,
+    /// Prompt for the password, and replace any existing one.
+    #[arg(long)]
+    ask_password: bool,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
+    /// API socket of the node (`api-socket` in node.toml).
+    #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
+    socket: PathBuf,
+}
+
+fn node_address(text: &str) -> Result<(String, IpAddr), &'static str> {
+    text.split_once('=')
+        .and_then(|(node, ip)| Some((node.to_owned(), ip.parse().ok()?)))
+        .ok_or("expected a node and an address, such as a=198.18.0.1")
+}
+
+/// Runs `tandem create-admin`.
+pub async fn run_create_admin(args: AdminArgs) -> ExitCode {
+    match Box::pin(create(&args)).await.and_then(|page| print(&page)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => failure.report(args.json),
+    }
+}
+
+async fn create(args: &AdminArgs) -> Result<Page, Failure> {
+    let client = Client::connect(&args.socket, None).await?;
+    let base = client
+        .manage(|mut node| async move {
+            node.show_config_committed(ShowConfigCommittedRequest {})
+                .await
+        })
+        .await?;
+    let unreadable =
+        || cannot("cannot read the node's configuration: use the same build as the node");
+    let candidate = config::parse(&base.text).map_err(|_| unreadable())?;
+    let valid = config::load(&config::secrets::pretend(&base.text)).map_err(|_| unreadable())?;
+    let router = valid.router(&base.router).ok_or_else(unreadable)?;
+    let mut plan = Plan {
+        candidate,
+        edits: Vec::new(),
+        addresses: Vec::new(),
+    };
+    if let Some(interface) = &args.interface {
+        plan.serve_on(router, interface)?;
+    }
+    plan.listen(router, &args.address)?;
+    plan.add_role()?;
+    let password = plan.add_user(args)?;
+    let urls = plan.urls(router.api.port);
+    let request = CommitConfigRequest {
+        base: Some(base.revision),
+        edits: plan.edits,
+        comment: format!("create administrator {}", args.name),
+        ..CommitConfigRequest::default()
+    };
+    // The first connection may have timed out during the prompt.
+    let client = Client::connect(&args.socket, None).await?;
+    let reply = client
+        .change(|mut node| async move { node.commit_config(request).await })
+        .await;
+    let reply = reply.map_err(|it| it.of_a_change(&args.socket, "tandem show config history"))?;
+    if reply.outcome != "committed" {
+        return Err(cannot(
+            "another commit came first, and nothing was changed: run the command again",
+        ));
+    }
+    if args.json {
+        let object = serde_json::json!({ "user": args.name, "password": password, "urls": urls, "revision": reply.revision });
+        return Ok(Page::from(format!("{object}\n")));
+    }
+    let mut lines: Vec<_> = urls.iter().map(|url| format!("URL:      {url}")).collect();
+    lines.push(format!("User:     {}", args.name));
+    lines.extend(
+        password.map(|it| format!("Password: {it}\nSave the password: it cannot be shown again.")),
+    );
+    if plan.addresses.iter().all(IpAddr::is_loopback) {
+        lines.push("Only the node itself can open this URL. For other hosts, repeat the command with --interface or --address.".to_owned());
+    }
+    Ok(Page::from(lines.join("\n") + "\n"))
+}
+
+/// The edits to commit, and the addresses that serve the page afterwards.
+struct Plan {
+    candidate: Candidate,
+    edits: Vec<String>,
+    addresses: Vec<IpAddr>,
+}
+
+impl Plan {
+    fn serve_on(&mut self, router: &Router, name: &str) -> Result<(), Failure> {
+        for node in &router.nodes {
+            let at = path(&format!("router {} node {}", router.name, node.name))?;
+            if !self.candidate.values(&at, &MIRROR).is_empty() {
+                continue;
+            }
+            for device in &node.device_interfaces {
+                let named = device
+                    .network_interfaces
+                    .iter()
+                    .filter(|it| it.name.as_str() == name);
+                for address in named.flat_map(|it| &it.addresses) {
+                    let policy = format!(
+                        "{at} device-interface {} network-interface {name} host-service web access-policy",
+                        device.name
+                    );
+                    let subnet = address.interface.subnet();
+                    self.edits
+                        .extend(subnet.map(|it| format!("{policy} {}", it.trunc())));
+                    self.addresses.push(address.interface.ip);
+                }
+            }
+        }
+        if self.addresses.is_empty() {
+            return Err(cannot(format!(
+                "router {} has no network-interface {} with a static address: see 'tandem show interfaces'",
+                router.name,
+                quote(name)
+            )));
+        }
+        Ok(())
+    }
+
+    fn listen(&mut self, router: &Router, given: &[(String, IpAddr)]) -> Result<(), Failure> {
+        if let Some((name, _)) = given.iter().find(|(name, _)| router.node(name).is_none()) {
+            return Err(cannot(format!(
+                "router {} has no node {}",
+                router.name,
+                quote(name)
+            )));
+        }
+        for node in &router.nodes {
+            let named = given.iter().rfind(|(name, _)| name == node.name.as_str());
+            let address = named
+                .map(|(_, ip)| *ip)
+                .or(node.api_address)
+                .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+            self.edits.push(format!(
+                "authority router {} node {} api-address {address}",
+                router.name, node.name
+            ));
+            self.addresses.push(address);
+        }
+        Ok(())
+    }
+
+    /// Never widens an existing role, which other users may have.
+    fn add_role(&mut self) -> Result<(), Failure> {
+        let role = path(&format!("access-management role {ROLE}"))?;
+        let granted = self.candidate.values(&role, &CAPABILITY);
+        let is_full = CAPABILITIES
+            .iter()
+            .all(|needed| granted.iter().any(|it| it == needed))
+            && self.candidate.keys(&role, &RESOURCE).is_empty();
+        if self.candidate.has(&role) && !is_full {
+            return Err(cannot(format!(
+                "role {ROLE} exists with restricted rights: rename it, or add the user in the shell"
+            )));
+        }
+        self.edits
+            .extend(CAPABILITIES.map(|it| format!("{role} capability {it}")));
+        Ok(())
+    }
+
+    /// Returns the password if it generated one.
+    fn add_user(&mut self, args: &AdminArgs) -> Result<Option<String>, Failure> {
+        let user = path(&format!("access-management user {}", quote(&args.name)))?;
+        self.edits.push(format!("{user} role {ROLE}"));
+        let password: String = if args.ask_password {
+            password::read_new(&self.candidate, crate::shell::ask_password)?
+        } else if self.candidate.values(&user, &PASSWORD_HASH).is_empty() {
+            let length = password::minimum_length(&self.candidate).max(GENERATED_LENGTH);
+            let letters = (0..length)
+                .filter_map(|_| ALPHABET.get(usize::from(rand::random::<u8>()) % ALPHABET.len()));
+            letters.copied().map(char::from).collect()
+        } else {
+            return Ok(None);
+        };
+        self.edits.push(format!(
+            "{user} password-hash {}",
+            password::hash(&password)?
+        ));
+        Ok((!args.ask_password).then_some(password))
+    }
+
+    /// Omits loopback addresses if there are others.
+    fn urls(&self, port: u16) -> Vec<String> {
+        let is_local = self.addresses.iter().all(IpAddr::is_loopback);
+        let mut urls = Vec::new();
+        for &ip in self
+            .addresses
+            .iter()
+            .filter(|ip| is_local || !ip.is_loopback())
+        {
+            let url = format!(
+                "https://{}/",
+                SocketAddr::new(ip, port)
+                    .to_string()
+                    .trim_end_matches(":443")
+            );
+            if !urls.contains(&url) {
+                urls.push(url);
+            }
+        }
+        urls
+    }
+}
+
+/// Parses a path below `authority`.
+fn path(words: &str) -> Result<Path, Failure> {
+    Ok(Edit::read(&format!("authority {words}"))
+        .map_err(cannot)?
+        .path()
+        .clone())
+}
+
+fn cannot(why: impl Display) -> Failure {
+    Failure::Cannot(why.to_string())
+}

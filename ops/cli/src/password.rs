@@ -1,0 +1,44 @@
+//! Reads a new password and checks it against the password policy.
+
+use config::Candidate;
+use config::edit::Path;
+use config::schema::access::MINIMUM_LENGTH;
+
+use crate::failure::Failure;
+
+/// The `minimum-length` of the candidate's policy.
+pub(crate) fn minimum_length(candidate: &Candidate) -> usize {
+    let policy = Path::default().follow(&["authority", "password-policy"].map(str::to_owned));
+    let configured = policy
+        .ok()
+        .and_then(|it| candidate.values(&it.path, &MINIMUM_LENGTH).pop());
+    let length = configured.as_deref().or(MINIMUM_LENGTH.default_value());
+    length.and_then(|it| it.parse().ok()).unwrap_or_default()
+}
+
+/// Prompts twice with `ask`.
+pub(crate) fn read_new(
+    candidate: &Candidate,
+    ask: fn(&str) -> std::io::Result<String>,
+) -> Result<String, Failure> {
+    let ask = |prompt| ask(prompt).map_err(|error| Failure::Cannot(error.to_string()));
+    let (password, shortest) = (ask("New password: ")?, minimum_length(candidate));
+    if password.chars().count() < shortest {
+        return Err(Failure::Cannot(format!(
+            "the password must have at least {shortest} characters"
+        )));
+    }
+    // Scripts repeat it too, so that a command on the next line cannot become the password.
+    if ask("Retype password: ")? != password {
+        return Err(Failure::Cannot(
+            "passwords do not match; in a script, put the password on each of the next two lines"
+                .to_owned(),
+        ));
+    }
+    Ok(password)
+}
+
+pub(crate) fn hash(password: &str) -> Result<String, Failure> {
+    access::hash_password(password, &rand::random())
+        .ok_or_else(|| Failure::Cannot("the password is too long".to_owned()))
+}
