@@ -36,6 +36,9 @@ async def c02_c03_auth_is_answered_in_kind_and_once():
 async def c04_c07_nothing_goes_before_auth():
     talk = await Talk.open()
     assert (await talk.ask("subscribe", subscriptions=[MARKS]))["error"] == "Not Authorized"
+    for selection in [{"all": True}, {"subscriptions": [{"channel": "system"}]}]:
+        assert (await talk.ask("subscribe", subscriptions=[{"channel": "system"}]))["success"]
+        assert len((await talk.ask("unsubscribe", **selection))["unsubscribed"]) == 1
     assert (await talk.ask("enable_session_recovery"))["error"] == "AUTHENTICATION_FAILED"
     assert (await talk.ask("auth", api_key="guessed"))["error"] == "Failed to validate api key"
 

@@ -112,7 +112,7 @@ def overview(page, active):
 
 def sessions(page):
     page.keyboard.press("/")
-    for address, count in [("192.0.2.99", 0), ("192.0.2.100", 60)]:
+    for address, count in [("192.0.2.99", 0), ("192.0.2.96/29", 60)]:
         page.get_by_label("Address").fill(address)
         page.keyboard.press("Enter")
         expect(page.get_by_role("heading", name=re.compile(f"^{count} of "))).to_be_visible()
@@ -120,6 +120,7 @@ def sessions(page):
     expect(page.locator("tbody tr")).to_have_count(10)
     press(page, "Explain")
     expect(page.get_by_role("dialog")).to_contain_text("by wan, translated to 203.0.113.1:")
+    expect(page.get_by_role("dialog")).to_contain_text(re.compile(r"in 1[5-8]\d s, unless a packet.*counted on node [ab].*Ownernode [ab]"))
     shoot(page, "sessions")
     page.keyboard.press("Escape")
 
@@ -146,9 +147,12 @@ def reports(page):
 def retention(page):
     go(page, "m", "retention")
     page.get_by_label("Profile (new or existing)").fill("threads")
+    page.get_by_label("Filter").fill("thread/queue")
+    for metric in ["queue/depth", "queue/delay"]:
+        page.get_by_label(metric).first.check()
     press(page, "Add…")
     commit(page, "system metrics profile threads retention long")
-    expect(page.get_by_role("cell", name="threads", exact=True)).to_be_visible()
+    expect(page.get_by_role("cell", name="threads", exact=True)).to_have_count(2)
     page.get_by_label("long duration").fill("90d")
     press(page, "Save…")
     commit(page, "retention long duration 90d")
@@ -246,7 +250,7 @@ def o25_death(page):
 def narrow(page):
     page.set_viewport_size({"width": 380, "height": 800})
     page.emulate_media(color_scheme="dark")
-    for key, view in zip("afpsnermco", "alarms failovers processing sessions network events reports retention config overview".split()):
+    for key, view in zip("afpsntermico", "alarms failovers processing sessions network troubleshoot events reports retention settings config overview".split()):
         go(page, key, view)
         expect(page.locator("main .card").first).to_be_visible()
         expect(page.locator("main")).not_to_contain_text("Loading…")

@@ -1,5 +1,6 @@
 """REST and /metrics: the description, who may call what, HTTP's manners, and a fuzzer."""
 
+import hashlib
 import json
 import os
 import subprocess
@@ -94,6 +95,29 @@ def case_no_update_is_lost():
     assert [it["line"] for it in lost.json["reply"]["changes"]] == ["config authority tenant one"], lost.text
     assert rest("PATCH", "/config", {"edits": ["authority tenant two"]}, if_match='"9999"').status == 412
     assert rest("POST", "/ha/switchover", {"dryrun": True}).status == 400
+
+
+def case_a_commit_reports_warnings():
+    change = {"edits": ["authority service web address 198.51.100.0/24", "authority service web access-policy lan"], "base": get("a", "/config")["revision"]}
+    reply = Rest("a")("PATCH", "/config", {**change, "dry_run": True})
+    assert any("no service-route" in it for it in reply.json["warnings"]), reply.text
+
+
+def case_a_preview_reveals_no_secret():
+    preview = lambda **body: Rest("a", "key-of-reader")("POST", "/config/preview", body)
+    for reply in [preview(), preview(base=1, edits=["authority tenant new"], rebase=True)]:
+        assert "(hidden)" in reply.json["json"] and "argon2" not in reply.text and "sha256" not in reply.text
+    # A right guess is a change like any other.
+    guess = f"authority access-management api-key admin key-hash sha256:{hashlib.sha256(lab.KEY.encode()).hexdigest()}"
+    assert preview(edits=[guess]).json["change_count"] == 1
+
+
+def case_an_oversized_body_gets_413():
+    for megabytes in [5, 20, 20, 100]:
+        assert Rest("a")("PUT", "/config", {"text": "x" * (megabytes << 20)}).status == 413
+    client = Rest("a").http
+    client.request("PUT", "/api/v1/config", headers={"authorization": f"Bearer {lab.KEY}", "content-length": 210 << 20, "expect": "100-continue"})
+    assert client.sock.recv(12) == b"HTTP/1.1 413"
 
 
 def case_pages_make_the_whole():

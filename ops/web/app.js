@@ -1,6 +1,7 @@
 // The frame: login, the header that says how the pair is in every view, the keys, and which view is shown.
 
 import { connect, live, post, routerName, rows, verdict } from "./api.js";
+import { discard, draft } from "./config/candidate.js";
 import { badge, card, doing, facts, field, fill, h, tell } from "./dom.js";
 import { alarms } from "./view/alarms.js";
 import { config } from "./view/config.js";
@@ -11,6 +12,8 @@ import { overview } from "./view/overview.js";
 import { processing, reports } from "./view/reports.js";
 import { retention } from "./view/retention.js";
 import { sessions } from "./view/sessions.js";
+import { settings } from "./view/settings.js";
+import { troubleshoot } from "./view/troubleshoot.js";
 
 // Each with the letter that follows "g".
 const VIEWS = {
@@ -20,9 +23,11 @@ const VIEWS = {
   processing: ["Session processing", "p", processing],
   sessions: ["Sessions", "s", sessions],
   network: ["Network", "n", network],
+  troubleshoot: ["Troubleshoot", "t", troubleshoot],
   events: ["Events", "e", events],
   reports: ["Custom reports", "r", reports],
   retention: ["Retention", "m", retention],
+  settings: ["Settings", "i", settings],
   config: ["Configuration", "c", config],
 };
 const OLD_MS = 15_000;
@@ -97,6 +102,7 @@ function header() {
     h("strong", routerName()),
     judged && h("span.live", badge(isOld ? "unknown" : judged.verdict)),
     h("a", { href: "#alarms" }, ["critical", "major", "minor"].map(count).join(", ")),
+    draft && h("a.warn", { href: "#settings" }, "uncommitted changes"),
     h("span", { id: "link", role: "status" }, badge(state), " ", h("span.faint", [about].flat().filter(Boolean).join("; "))),
     h("button.small", { onclick: () => logOut() }, "Log out"),
   );
@@ -140,6 +146,7 @@ function enter(key) {
 }
 
 function logOut(reason = "") {
+  discard();
   sessionStorage.removeItem("key");
   sessionStorage.setItem("reason", reason);
   location.reload();

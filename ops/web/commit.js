@@ -26,7 +26,7 @@ export async function commit(base, change, done) {
   const box = dialog(
     `Commit on revision ${base}`,
     changes(preview.changes),
-    [...preview.impact, ...preview.after_restart, preview.unchecked].map((it) => it && h("p.warn", it)),
+    [...(preview.warnings ?? []), ...preview.impact, ...preview.after_restart, preview.unchecked].map((it) => it && h("p.warn", it)),
     form(
       go,
       field("Reason", h("input", { name: "comment" })),

@@ -101,7 +101,13 @@ export class TandemClient {
   // The next endpoint that we know may be another name of the same node.
   #heed({ reconnect_in_ms, recovery_endpoints }) {
     this.#pause = reconnect_in_ms;
-    this.#endpoints = [...new Set([this.#endpoints[0], ...recovery_endpoints, ...this.#endpoints])];
+    this.#endpoints = [...new Set([this.#endpoints[0], ...this.#reachable(recovery_endpoints), ...this.#endpoints])];
+  }
+
+  // For a remote client, a node's loopback address would name the client's own machine.
+  #reachable(urls) {
+    const isLoopback = (url) => /^(127\.[\d.]+|\[::1\]|localhost)$/.test(new URL(url).hostname);
+    return isLoopback(this.#options.url) ? urls : urls.filter((url) => !isLoopback(url));
   }
 
   #event(event, snapshots) {
@@ -120,7 +126,7 @@ export class TandemClient {
     if (response.recovery_token) this.#token = response.recovery_token;
     if (response.recovery_endpoints) {
       const [here] = this.#endpoints;
-      this.#endpoints = [here, ...new Set([...response.recovery_endpoints, this.#options.url].filter((url) => url !== here))];
+      this.#endpoints = [here, ...new Set([...this.#reachable(response.recovery_endpoints), this.#options.url].filter((url) => url !== here))];
     }
     if (type === "recover_session") {
       // It has dropped before its subscriptions were heard.

@@ -21,7 +21,6 @@ function film({ name, group, epoch, cause, at_unix_ms, takeover: it }) {
     ["Decided", it.detected_us, it.decided_us],
     ["Programmed", it.decided_us, it.programmed_us],
     ["Announced", it.programmed_us, it.announced_us],
-    ["First packet", it.programmed_us, it.first_packet_us],
   ].filter(([, , end]) => end != null);
   const whole = Math.max(1, ...phases.map(([, , end]) => end));
   const bar = ([phase, start, end]) => {
@@ -35,6 +34,7 @@ function film({ name, group, epoch, cause, at_unix_ms, takeover: it }) {
     facts([
       ["When", time(at_unix_ms)],
       ["Cause", cause],
+      it.first_packet_us != null && ["First packet", `after ${millis(it.first_packet_us)}, including the wait for traffic`],
       ["Sessions", `${number(it.sessions)} kept; lost: ${it.lost ? lost.join(", ") || "none" : "not known"}`],
       ...it.routing.map((sweep) => [sweep.protocol, `held ${number(sweep.held_ms)} ms; ${number(sweep.kept)} routes kept, ${number(sweep.swept)} swept`]),
     ]),

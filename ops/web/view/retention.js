@@ -3,6 +3,7 @@
 import { get, routerName } from "../api.js";
 import { commit } from "../commit.js";
 import { button, card, field, form, h, number, select, table } from "../dom.js";
+import { metricPicker } from "../metric-picker.js";
 import { named, quote } from "../words.js";
 
 const TIERS = ["short", "intermediate", "long"];
@@ -53,16 +54,18 @@ function profiles(kept, metrics, here, edit) {
     const whole = [`delete ${here} profile ${profile}`, `delete authority metrics-profile ${profile}`];
     return edit(isLast ? whole : [`delete authority metrics-profile ${profile} metric ${metric}`]);
   };
-  const add = ({ name, metric, description, tier }) => edit([
-    `authority metrics-profile ${named(name)} metric ${metric}${description && ` description ${quote(description)}`}`,
+  const picker = metricPicker(metrics);
+  const add = ({ name, description, tier }) => edit([
+    ...picker.chosen().map((metric) => `authority metrics-profile ${named(name)} metric ${metric}${description && ` description ${quote(description)}`}`),
     `${here} profile ${named(name)} retention ${tier}`,
   ]);
   const columns = { Profile: "profile", Retention: "retention", Metric: "metric", Description: "description" };
   const fields = [
-    field("Profile (new or existing)", h("input", { name: "name", required: true })),
-    field("Metric", select({ name: "metric" }, metrics.map((it) => it.id))),
+    field("Profile (new or existing)", h("input", { name: "name", required: true, list: "profiles" })),
+    h("datalist", { id: "profiles" }, [...new Set(kept.kept.map((it) => it.profile))].map((value) => h("option", { value }))),
     field("Description", h("input", { name: "description" })),
     field("Retention on this router", select({ name: "tier" }, TIERS.toReversed())),
+    picker.element,
   ];
   return card(
     "Metrics profiles",

@@ -1,7 +1,7 @@
 // The session table: search it, and have one session explained.
 
-import { get, nodes } from "../api.js";
-import { badge, button, card, facts, field, fill, form, h, number, select, table, tell } from "../dom.js";
+import { get, nodes, post } from "../api.js";
+import { badge, button, card, closer, dialog, facts, field, fill, form, h, number, select, table, tell } from "../dom.js";
 
 const PAGE = 50;
 const end = (ip, port) => `${ip.includes(":") ? `[${ip}]` : ip}:${port}`;
@@ -23,7 +23,9 @@ export function sessions() {
       Destination: (it) => destination(it.forward),
       NAT: (it) => translated(it.forward),
       State: (it) => badge(it.state),
-      "": (it) => button("Explain", () => explain(it, reply.node), ".small"),
+      Bytes: (it) => it.forward.volume && number(Number(it.forward.volume.bytes) + Number(it.reverse.volume.bytes)),
+      Age: (it) => h("span.whole", `${number(it.uptime_ms / 1000)} s`),
+      "": (it) => h("span.tools", button("Explain", () => explain(it, reply.node), ".small"), button("Delete…", () => remove(it, () => search(query, offset)), ".small")),
     };
     found.replaceChildren(card(
       `${number(reply.matched)} of ${number(reply.total)} sessions on node ${reply.node}`,
@@ -35,7 +37,7 @@ export function sessions() {
   const answering = nodes().filter((it) => it.answers).sort((one, other) => (other.role === "active") - (one.role === "active"));
   search({ node: answering[0]?.node }).catch((error) => fill(found, h("p.bad", error.message)));
   const fields = [
-    field("Address", h("input", { name: "address", type: "search" })),
+    field("Address or prefix", h("input", { name: "address", type: "search" })),
     field("Port", h("input", { name: "port", type: "number", min: 0, max: 65535 })),
     field("Protocol", select({ name: "protocol" }, [["", "any"], [6, "TCP"], [17, "UDP"], [1, "ICMP"], [58, "ICMPv6"], [47, "GRE"], [50, "ESP"]])),
     field("Service", h("input", { name: "service", size: 10 })),
@@ -45,10 +47,22 @@ export function sessions() {
   return [card("Search", form(search, fields, h("button.primary", "Search"))), found];
 }
 
-async function explain(it, node) {
+function remove(it, done) {
+  const run = async () => {
+    const { warning } = await post("/sessions/delete", { id: it.id }).finally(() => box.close());
+    if (warning) tell("Session deleted", h("p.warn", warning));
+    await done();
+  };
+  const note = h("p", `Both nodes delete the session from ${source(it.forward)} to ${destination(it.forward)}.`);
+  const box = dialog("Delete session", note, form(run, h("button.primary", "Delete"), closer("Cancel")));
+}
+
+async function explain({ id }, node) {
+  const [it] = (await get("/sessions", { id, node })).sessions;
+  if (!it) throw new Error("The session has ended.");
   const { forward, reverse, peer } = it;
-  const { routes } = await get("/routing/fib", { address: peer?.peer_waypoint.replace(/:\d+$|[[\]]/g, "") ?? forward.dst_ip, node });
-  const volume = (flow) => (flow.volume ? `${number(flow.volume.packets)} packets, ${number(Number(flow.volume.bytes))} bytes` : "not counted on this node");
+  const { routes } = await get("/routing/fib", { address: peer?.peer_waypoint.replace(/:\d+$|[[\]]/g, "") ?? reverse.src_ip, node });
+  const volume = (flow) => (flow.volume ? `${number(flow.volume.packets)} packets, ${number(Number(flow.volume.bytes))} bytes, counted on node ${node}` : "not counted on this node");
   tell(`Session ${it.id}`, facts([
     ["Ingress", `on ${forward.interface}, from ${source(forward)} to ${destination(forward)}, ${it.protocol}`],
     ["Tenant", it.tenant ? `its source belongs to tenant ${it.tenant}` : "its source belongs to no tenant"],
@@ -56,9 +70,10 @@ async function explain(it, node) {
     ["Egress", `by ${reverse.interface}${translated(forward) ? `, translated to ${translated(forward)}` : ", untranslated"}`],
     peer && ["Peer", `${peer.name}, between ${peer.waypoint} and ${peer.peer_waypoint}; moved ${peer.moves} times`],
     ["Current route", routes.map((route) => `${route.prefix} ${route.via} (${route.origin})`).join("; ") || "there is no route"],
-    ["State", `${it.state}, and ${number(it.uptime_ms / 1000)} s old; it ends after ${number(it.timeout_ms / 1000)} s idle`],
+    ["State", `${it.state}, and ${number(it.uptime_ms / 1000)} s old`],
+    ["Expiry", it.expires_in_ms == null ? `after ${number(it.timeout_ms / 1000)} s idle, timed by the active node` : `in ${number(it.expires_in_ms / 1000)} s, unless a packet arrives`],
     ["Forward", volume(forward)],
     ["Reverse", volume(reverse)],
-    ["Owner", `member ${it.owner}, since epoch ${it.epoch}`],
+    ["Owner", `${it.owner_name ? `node ${it.owner_name}` : `member ${it.owner}`}, since epoch ${it.epoch}`],
   ]));
 }

@@ -1,0 +1,51 @@
+// @ts-check
+// The form control for one leaf of the schema.
+
+import { h, select } from "../dom.js";
+
+/** @import { Entry, Item } from "./tree.js" */
+
+let lastId = 0;
+
+/**
+ * @param {Entry} context Supplies the names that a reference can have.
+ * @param {Item} leaf
+ * @param {unknown[]} values
+ * @returns {{element: HTMLElement, read: () => string[]}}
+ */
+export function leafField(context, leaf, values = [], label = leaf.name) {
+  const id = `field-${++lastId}`;
+  const initial = values.map(String);
+  const isList = leaf.kind === "leaf-list";
+  // Free text can contain commas, so its lists have one value per line.
+  const isMultiline = isList && leaf.format === "text";
+  const attributes = { id, required: leaf.required, "aria-describedby": `${id}-help` };
+  const suggestions = leaf.reference ? (context.up("authority")?.names(leaf.reference) ?? []) : [];
+  let input;
+  if (isMultiline) {
+    input = h("textarea", attributes);
+  } else if (leaf.choices.length > 0 && !isList) {
+    input = select(attributes, [["", leaf.default_value ? `default (${leaf.default_value})` : ""], ...new Set([...leaf.choices, ...initial])]);
+  } else {
+    const placeholder = leaf.default_value ? `default (${leaf.default_value})` : `${leaf.format}${isList ? ", …" : ""}`;
+    const type = leaf.secret ? "password" : "text";
+    input = h("input", { ...attributes, type, placeholder, list: suggestions.length > 0 && `${id}-names`, autocomplete: "off", spellcheck: "false" });
+  }
+  input.value = initial.join(isMultiline ? "\n" : ", ");
+  const untouched = input.value;
+  const element = h(
+    "div.field",
+    h(leaf.required ? "label.required" : "label", { for: id }, label, leaf.unit && ` (${leaf.unit})`),
+    input,
+    h("datalist", { id: `${id}-names` }, suggestions.map((value) => h("option", { value }))),
+    h("small", { id: `${id}-help` }, leaf.help.replace("repeat the line for several", "separate several with commas")),
+  );
+  const read = () => {
+    /** @type {string} */
+    const text = input.value;
+    if (text === untouched) return initial;
+    const words = isList ? text.split(isMultiline ? "\n" : /[\s,]+/) : [text];
+    return [...new Set(words.map((it) => it.trim()).filter(Boolean))];
+  };
+  return { element, read };
+}

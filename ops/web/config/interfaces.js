@@ -1,0 +1,61 @@
+// @ts-check
+// The tables of network interfaces, devices and redundancy groups.
+
+import { addButton, listCard } from "./list.js";
+import { isPrimary, otherNode } from "./tree.js";
+
+/** @import { Context } from "./list.js" */
+/** @import { Entry } from "./tree.js" */
+
+/** @param {Entry} entry */
+const nodeNames = (entry) => [entry, entry.half].flatMap((it) => it?.up("node")?.name ?? []).join(", ");
+
+/** @param {Entry} entry Names the enclosing interface, and its node unless it is shared. */
+export function interfaceName(entry) {
+  const { name } = entry.up("network-interface") ?? entry;
+  return entry.half ? name : `${name} (node ${nodeNames(entry)})`;
+}
+
+/** @param {Entry} address */
+export const withLength = (address) => `${address.name}/${address.text("prefix-length")}`;
+
+/** @param {Context} context */
+export function interfaces(context) {
+  const { router } = context;
+  const devices = router.all("node device-interface");
+  const pair = router.all("node").filter(isPrimary).map((it) => Object.assign(it, { half: otherNode(it) })).filter((it) => it.half);
+  return [
+    listCard(context, {
+      title: "Network interfaces",
+      rows: devices.flatMap((it) => it.all("network-interface")),
+      columns: {
+        Name: "name",
+        Device: (it) => it.parent?.name,
+        Nodes: nodeNames,
+        VLAN: (it) => it.data?.vlan || "untagged",
+        Addresses: (it) => [...(it.text("dhcp") === "v4" ? ["DHCP"] : []), ...it.all("address").map(withLength)].join(", "),
+        Tenant: "tenant",
+        Description: "description",
+      },
+      add: addButton(context, "VLAN", { parents: devices, list: "network-interface", choice: ["device", interfaceName], initial: () => ({ address: [{}] }) }),
+    }),
+    listCard(context, {
+      title: "Devices",
+      rows: devices,
+      columns: { Name: "name", "Linux device": "interface-name", Nodes: nodeNames, VRID: (it) => it.data?.vrrp?.vrid, Enabled: "enabled", Description: "description" },
+      add: addButton(context, "device", {
+        parents: [...pair, ...router.all("node")],
+        list: "device-interface",
+        choice: ["nodes", nodeNames],
+        initial: (node) => ({ vrrp: node.half && { enabled: true }, "network-interface": [{ address: [{}] }] }),
+      }),
+    }),
+    listCard(context, {
+      title: "Redundancy groups",
+      note: "Without a group, all shared devices fail over together.",
+      rows: router.all("redundancy-group"),
+      columns: { Name: "name", Members: (it) => it.names("member").join(", "), Description: "description" },
+      add: addButton(context, "group", { parents: [router], list: "redundancy-group" }),
+    }),
+  ];
+}

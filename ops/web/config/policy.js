@@ -1,0 +1,108 @@
+// @ts-check
+// The tables of services, service routes, access rules and tenants.
+
+import { button, field, select } from "../dom.js";
+import { BlockForm, formDialog } from "./form.js";
+import { addButton, listCard } from "./list.js";
+
+/** @import { Context } from "./list.js" */
+/** @import { Data, Entry } from "./tree.js" */
+
+/** @param {Entry} service */
+export const destinations = (service) => [service.text("address"), service.text("interface-address")].filter(Boolean).join(", ");
+
+/** @param {Entry} service */
+export function transports(service) {
+  const range = (/** @type {Entry} */ it) => [it.name, it.text("end-port")].filter(Boolean).join("-");
+  const listed = service.all("transport").map((it) => `${it.name} ${it.all("port-range").map(range).join(", ")}`.trim());
+  return [...listed, ...service.all("ip-protocol").map((it) => `protocol ${it.name}`)].join("; ") || "any";
+}
+
+/** @param {Entry} service */
+export function access(service) {
+  const rules = service.all("access-policy").map((it) => `${it.text("permission")} ${it.name}`);
+  return [...rules, `${service.text("scope") === "public" ? "allow" : "deny"} ${rules.length ? "others" : "all"}`].join(", ");
+}
+
+/** @param {Entry} service Returns its routes on all routers. */
+export const routesOf = (service) => service.parent?.all("router service-route").filter((it) => it.text("service-name") === service.name) ?? [];
+
+/** @param {Entry} route */
+function delivery(route) {
+  const hops = route.all("next-hop").map((it) => [it.text("interface"), it.text("gateway-ip")].filter(Boolean).join(" via "));
+  const target = route.text("nat-target");
+  const peers = route.names("peer").map((it) => `peer ${it}`);
+  return [target && `NAT to ${target}`, route.data?.["use-learned-routes"] && "routing table", ...new Set(hops), ...peers].filter(Boolean).join(", ");
+}
+
+/** @param {Context} context A service without a route drops its traffic, so this form adds both. */
+function addService({ authority, router, apply }) {
+  const form = new BlockForm(authority.blank("service"));
+  /** @type {Map<string, Data | undefined>} */
+  const routes = new Map();
+  for (const it of router.all("service-route").filter((it) => !it.text("nat-target"))) {
+    if (!routes.has(delivery(it))) routes.set(delivery(it), { "next-hop": it.data?.["next-hop"], peer: it.data?.peer });
+  }
+  routes.set("routing table", { "use-learned-routes": true }).set("none", undefined);
+  const route = select({}, [...routes.keys()]);
+  const save = () => {
+    const { name } = form.target(authority);
+    const data = routes.get(route.value);
+    const routeEdits = data ? new BlockForm(router.blank("service-route"), { ...data, name, "service-name": name }).edits(router) : [];
+    return apply([...form.edits(authority), ...routeEdits]);
+  };
+  formDialog("Add service", save, form.element, field("Route", route));
+}
+
+/** @param {Context} context */
+export function services(context) {
+  const { authority, router } = context;
+  return [
+    listCard(context, {
+      title: "Services",
+      rows: authority.all("service"),
+      columns: { Name: "name", Destinations: destinations, Ports: transports, Access: access, Enabled: "enabled", Description: "description" },
+      add: button("Add service…", () => addService(context)),
+      deletion: (service) => [service, ...routesOf(service)].flatMap((it) => it.deletion()),
+    }),
+    listCard(context, {
+      title: "Service routes",
+      rows: router.all("service-route"),
+      columns: { Name: "name", Service: "service-name", Delivery: delivery, Description: "description" },
+      add: addButton(context, "route", { parents: [router], list: "service-route" }),
+    }),
+  ];
+}
+
+/** @param {Context} context */
+export function rules(context) {
+  const { authority, router } = context;
+  const interfaces = router.all("node device-interface network-interface");
+  return [
+    listCard(context, {
+      title: "Rules",
+      note: "The most specific service for the destination applies, and then its rule with the most specific source.",
+      rows: authority.all("service access-policy"),
+      columns: {
+        Source: "source",
+        Permission: "permission",
+        Service: (it) => it.parent?.name,
+        Destinations: (it) => it.parent && destinations(it.parent),
+        Ports: (it) => it.parent && transports(it.parent),
+        Description: (it) => it.data?.description,
+      },
+      add: addButton(context, "rule", { parents: authority.all("service"), list: "access-policy", choice: ["service", (it) => it.name] }),
+    }),
+    listCard(context, {
+      title: "Tenants",
+      rows: authority.all("tenant"),
+      columns: {
+        Name: "name",
+        Interfaces: (tenant) => interfaces.filter((it) => it.text("tenant") === tenant.name).map((it) => it.name).join(", "),
+        Members: (tenant) => tenant.all("member").map((it) => it.text("address")).join(", "),
+        Description: "description",
+      },
+      add: addButton(context, "tenant", { parents: [authority], list: "tenant" }),
+    }),
+  ];
+}

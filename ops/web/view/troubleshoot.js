@@ -1,0 +1,90 @@
+// @ts-check
+// Tools and counters that explain what one node does with traffic.
+
+import { get, nodes, post } from "../api.js";
+import { button, card, download, field, h, number, select, table, time } from "../dom.js";
+import { captureCard } from "../troubleshoot/capture.js";
+import { pingCard } from "../troubleshoot/ping.js";
+import { decode } from "../troubleshoot/tool.js";
+import { traceCard } from "../troubleshoot/trace.js";
+
+/** @typedef {Record<string, any>} Row */
+
+const MAX_ROWS = 100;
+
+/** @type {(title: string, columns: Record<string, string | ((row: Row) => unknown)>, rows: Row[], total?: number) => HTMLElement} */
+const limited = (title, columns, rows, total = rows.length) =>
+  card(total > MAX_ROWS ? `${title}: ${MAX_ROWS} of ${number(total)}` : title, h("div.bounded", table(columns, rows.slice(0, MAX_ROWS))));
+
+/** @param {string} node @param {string} address */
+async function hostTables(node, address) {
+  const [recent, { neighbors }, { leases }] = await Promise.all([
+    get("/system/drops/recent", { node, address, limit: MAX_ROWS }),
+    get("/neighbors", { node }),
+    get("/dhcp", { node }),
+  ]);
+  const matches = (/** @type {Row} */ it) => !address || (it.ip ?? it.address) === address;
+  const flow = { Interface: "interface", Protocol: "protocol", Source: "source", Destination: "destination", Tenant: "tenant", Service: "service", Rule: "rule" };
+  const host = { MAC: "mac", Interface: "interface" };
+  return [
+    limited("Recent drops", { Last: (it) => time(it.last_unix_ms), Reason: "reason", Packets: "packets", ...flow }, recent.drops, recent.total),
+    limited("Neighbours", { Address: "ip", ...host }, neighbors.filter(matches)),
+    leases.length > 0 && limited("DHCP leases", { Address: "address", ...host, Name: "host_name", Expires: (it) => time(it.expires_unix_ms) }, leases.filter(matches)),
+  ];
+}
+
+/** @param {string} node */
+async function dropCounts(node) {
+  const counted = (await get("/system/drops", { node })).drops.filter((/** @type {Row} */ it) => it.count > 0);
+  return limited("Drops by reason", { Reason: (it) => h("span.whole", it.reason), Packets: (it) => number(it.count), Meaning: "help" }, counted);
+}
+
+/** @param {string} node */
+async function serviceHits(node) {
+  const { services, total } = await get("/services", { node, limit: MAX_ROWS });
+  const hits = (/** @type {Row} */ it) => h("div", `${it.rule}: ${number(it.hits)}`);
+  return limited("Service hits", { Service: "name", "Sessions allowed": "allowed", "Packets denied": "denied", Rules: (it) => it.rules.map(hits) }, services, total);
+}
+
+/** @param {() => Promise<unknown>} draw Stops polling after a refusal, because each one is audited. */
+function whilePermitted(draw) {
+  let isPermitted = true;
+  return async () => isPermitted && draw().catch((error) => {
+    if (error.status !== 403) throw error;
+    isPermitted = false;
+  });
+}
+
+/** @param {{argument?: string, signal: AbortSignal, asked: (draw: () => Promise<unknown>) => HTMLElement & {refresh: () => void}}} view */
+export function troubleshoot(view) {
+  const answering = nodes().filter((it) => it.answers);
+  const chosen = answering.find((it) => it.node === view.argument) ?? answering.find((it) => it.role === "active") ?? answering[0];
+  if (!chosen) throw new Error("No node answers.");
+  const { node } = chosen;
+  /** @type {import("../troubleshoot/tool.js").Post} */
+  const call = (path, body) => post(`${path}?${new URLSearchParams({ node })}`, body);
+  /** @type {HTMLSelectElement} */
+  const selector = select({ onchange: () => (location.hash = `troubleshoot/${selector.value}`) }, answering.map((it) => [it.node, `${it.node} (${it.role})`]));
+  selector.value = node;
+  const bundle = async () => {
+    const { file_name, data } = await call("/system/support-bundle", {});
+    download(file_name, new Blob([decode(data)]));
+  };
+  let address = "";
+  const hosts = view.asked(() => hostTables(node, address));
+  const onchange = () => {
+    address = filter.value.trim().toLowerCase();
+    hosts.refresh();
+  };
+  const filter = h("input", { type: "search", onchange });
+  return [
+    h("div.row.spread", h("h1", "Troubleshoot"), h("span.row.bottom", field("Node", selector), button("Download support bundle", bundle))),
+    traceCard(call),
+    pingCard(call),
+    captureCard(call, view.signal),
+    h("div", field("Only this address", filter)),
+    hosts,
+    view.asked(() => dropCounts(node)),
+    view.asked(whilePermitted(() => serviceHits(node))),
+  ];
+}
