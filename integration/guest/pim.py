@@ -5,6 +5,7 @@
 """
 
 import argparse
+import json
 import os
 import shutil
 import socket
@@ -78,6 +79,11 @@ def forwarded_groups(node: Node) -> set[str]:
     return {route["group"] for route in node.show("mroute")["routes"] if route["outgoing"]}
 
 
+def is_joined_upstream(guest: qemu.Guest) -> bool:
+    groups = json.loads(guest.shell("vtysh -c 'show ip mroute json'"))
+    return any("wan" in route.get("oil", {}) for sources in groups.values() for route in sources.values())
+
+
 def are_hosts_silent() -> bool:
     def counters() -> list[str]:
         return [host.shell("nft list table netdev probe") for host in (NEAR, FAR)]
@@ -116,16 +122,20 @@ def check(guest: qemu.Guest) -> None:
     guest.shell("chmod +x /usr/lib/frr/pimd")
     wait_for("PIM to converge", lambda: standby.show("pim")["pim_state"] == "converged")
     arrive(streams, "after convergence")
+    require(is_joined_upstream(guest), "FRR has no join from the pair")
     print(standby.shell("tandem show pim; tandem show mroute"))
 
     for stream in denied:
         require(not stream.received(), f"the denied stream to {stream.group} arrived")
+    known = json.loads(guest.shell("vtysh -c 'show ip pim upstream json'"))
+    registered = {group for group, sources in known.items() if any(it.startswith("192.") for it in sources)}
+    require(registered == {"233.252.0.2", "233.252.0.130"}, f"the RP knows local sources of {registered}")
     require(not are_hosts_silent(), "the probes count nothing")
     NEAR.shell("nft flush table ip mute")
     for stream in streams + denied:
         stream.receiver.close()
     wait_for("the streams to stop", lambda: are_hosts_silent() and not forwarded_groups(standby))
-    wait_for("the prunes", lambda: '"outboundInterface":"wan"' not in guest.shell("vtysh -c 'show ip mroute json'"))
+    wait_for("the prunes", lambda: not is_joined_upstream(guest))
 
 
 def run_in_guest(kernel: str, program: Path) -> int:

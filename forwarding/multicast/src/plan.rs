@@ -140,7 +140,8 @@ impl Plan {
         self.check(&service.senders, interface, packet.src)
     }
 
-    pub(crate) fn check_receiver(
+    /// Checks a host or a PIM router against the access policy of `group`.
+    pub fn check_receiver(
         &self,
         interface: Giid,
         host: IpAddr,

@@ -12,7 +12,6 @@ use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::seed_checksum;
 use crate::io::port::Offload;
 use crate::model::plan::{Interface, OwnRole};
-use crate::model::routing::Speaker;
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::Outbox;
 
@@ -124,12 +123,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if role == OwnRole::Virtual && !self.env.part(interface).has_role() {
             return Err(DropReason::Standby);
         }
-        // The node sends IGMP itself, and passive interfaces send no PIM.
-        let has_pim = |it: &Speaker| it.pim.contains(&interface.plan.giid);
-        if packet.ip.protocol == Protocol::IGMP
-            || packet.ip.protocol == Protocol::PIM
-                && !self.env.routing.speaker.as_deref().is_some_and(has_pim)
-        {
+        if !self.frr_may_send(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
         let dst = match packet.ip.dst {

@@ -6,7 +6,7 @@ use core::sync::atomic::Ordering;
 use std::net::IpAddr;
 
 use multicast::{Family, Route};
-use types::{DropReason, Giid, MacAddr};
+use types::{DropReason, Giid, MacAddr, Protocol};
 use wire::{IpPacket, rewrite};
 
 use super::egress::size;
@@ -39,6 +39,28 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         self.route_multicast(interface, packet)
             .map(|()| Some(Outcome::Sent))
+    }
+
+    /// Withholds FRR's IGMP, which the node sends itself, and its PIM on passive interfaces. A Register message carries
+    /// data, so the rendezvous point must be a permitted receiver.
+    pub(super) fn frr_may_send(
+        &self,
+        interface: &Interface,
+        packet: &Packet<'_>,
+    ) -> Result<bool, DropReason> {
+        let (env, giid) = (self.env, interface.plan.giid);
+        if packet.ip.protocol != Protocol::PIM {
+            return Ok(packet.ip.protocol != Protocol::IGMP);
+        }
+        if let Some(group) = wire::pim::registered_group(packet.frame, &packet.ip) {
+            let table = env.shared.multicast.table.load();
+            table.plan.check_receiver(giid, packet.ip.dst, group)?;
+        }
+        Ok(env
+            .routing
+            .speaker
+            .as_ref()
+            .is_some_and(|it| it.pim.contains(&giid)))
     }
 
     fn route_multicast(

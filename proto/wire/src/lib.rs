@@ -33,6 +33,7 @@ pub mod membership;
 pub mod ndp;
 pub mod ospf;
 pub mod packet;
+pub mod pim;
 pub mod presence;
 pub mod probe;
 pub mod rewrite;
