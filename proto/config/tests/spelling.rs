@@ -107,6 +107,17 @@ fn carriage_returns_alone_are_named() {
 }
 
 #[test]
+fn invisible_characters_in_node_toml_are_named() {
+    for (text, cause) in [("a = 1\rb = 2\r", "CR"), ("a\u{a0}= 1\n", "no-break space")] {
+        let problems = config::bootstrap::read(text).unwrap_err();
+        assert!(
+            problems.iter().any(|it| it.next_step.contains(cause)),
+            "{problems:?}"
+        );
+    }
+}
+
+#[test]
 fn text_within_the_limit_is_rendered_within_it() {
     let mut text = format!("{SITE}config authority service large\n");
     for host in 0..0xffff {

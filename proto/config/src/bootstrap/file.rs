@@ -51,10 +51,20 @@ impl<'a> File<'a> {
     /// What TOML itself objects to.
     pub(super) fn not_toml(&mut self, error: &toml::de::Error) {
         let at = error.span().map(|span| self.position(span.start));
-        let fault = Fault::new(
-            error.message().to_owned(),
-            "use TOML syntax: key = \"value\", [table], [[list]]",
-        );
+        let line = at.and_then(|at| {
+            self.text
+                .lines()
+                .zip(1_u32..)
+                .find(|(_, number)| *number == at.line)
+        });
+        let next_step = match line {
+            Some((line, _)) if line.contains('\r') => "the lines end with CR only: use LF or CR LF",
+            Some((line, _)) if line.contains('\u{a0}') => {
+                "replace the no-break space in this line with a space"
+            }
+            Some(_) | None => "use TOML syntax: key = \"value\", [table], [[list]]",
+        };
+        let fault = Fault::new(error.message().to_owned(), next_step);
         self.report(at, "node.toml", None, fault);
     }
 
