@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use crate::packages::program;
 use crate::wait;
 
-/// tshark, writing what a host hears into a file.
+/// A capture file, written by dumpcap and decoded by tshark.
 #[derive(Debug)]
 pub struct Capture {
     process: Process,
@@ -23,7 +23,7 @@ impl Capture {
     /// Starts it with a capture `filter` and waits until it listens.
     pub fn start(host: &Host, device: &str, filter: &str, directory: &Path) -> Result<Self> {
         let file = directory.join(format!("{device}.pcapng"));
-        let mut command = Command::new(program("tshark")?);
+        let mut command = Command::new(program("dumpcap")?);
         command
             .args(["-i", device, "-n", "-q", "-f", filter, "-w"])
             .arg(&file);
