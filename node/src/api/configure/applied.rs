@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::ops::CommitConfigReply;
 use raft_state::ControlState;
-use types::Revision;
+use types::{Instant, Revision};
 
 use crate::api::Api;
 use crate::peer::rpc::Request;
@@ -13,6 +13,8 @@ use crate::status::NodeView;
 
 /// A small commit is applied within milliseconds; after this long, something is wrong.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The API reports an unknown outcome after 12 s, so the wait for a known one must end earlier.
+const REPLY_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The extra time that a busy node gets for processing `text`: half a second per megabyte.
 pub(super) fn allowance(text: &str) -> Duration {
@@ -27,22 +29,25 @@ fn apply_timeout(state: &ControlState) -> Duration {
 pub(super) async fn await_both(
     ctx: &Api,
     revision: Revision,
+    begun: Instant,
     reply: CommitConfigReply,
 ) -> CommitConfigReply {
+    let left = REPLY_DEADLINE.saturating_sub(ctx.view.clock.now() - begun);
+    let here = tokio::time::timeout(left, await_running(&ctx.view, revision));
     let on_peer = async {
         // A peer that has just missed the validation would only delay the reply.
         if reply.unchecked.is_some() {
             return None;
         }
-        let timeout = apply_timeout(&ctx.view.cluster.control.state());
+        let timeout = apply_timeout(&ctx.view.cluster.control.state()).min(left);
         ctx.peer
             .call::<bool>(Request::Applied(revision), timeout)
             .await
             .ok()
     };
-    let (in_force, peer_in_force) = tokio::join!(await_running(&ctx.view, revision), on_peer);
+    let (in_force, peer_in_force) = tokio::join!(here, on_peer);
     CommitConfigReply {
-        in_force,
+        in_force: in_force.unwrap_or(false),
         peer: ctx.view.site.peer().map(|it| it.name.to_string()),
         peer_in_force,
         ..reply

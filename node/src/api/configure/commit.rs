@@ -33,13 +33,13 @@ use crate::telemetry::spans::{replicate_span, validate_span};
 /// For the other node to check a configuration.
 const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Gets `commit` agreed on, and waits until this node runs it.
+/// Gets `commit` agreed on, and waits until both nodes run it.
 pub(crate) async fn commit_config(
     ctx: &Api,
     commit: Commit,
     author: String,
 ) -> Result<CommitConfigReply, ApiError> {
-    let validation = validate_span();
+    let (begun, validation) = (ctx.view.clock.now(), validate_span());
     if let Some(base) = commit
         .base
         .filter(|_| commit.text.contains(HIDDEN) || !commit.edits.is_empty())
@@ -72,7 +72,7 @@ pub(crate) async fn commit_config(
             revision: revision.0,
             cut_off: unreachable_peer(&ctx.view),
             confirm_by_unix_ms,
-            ..await_both(ctx, revision, reply).await
+            ..await_both(ctx, revision, begun, reply).await
         }),
         Ok(ControlOutcome::ConfigStale { current, .. }) => {
             let known = await_revision(&ctx.view, current).await;
