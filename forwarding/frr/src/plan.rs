@@ -122,10 +122,9 @@ impl<'a> Setting<'a> {
 
 /// The configuration of zebra, staticd and mgmtd. Commands move to mgmtd from one release to the next.
 fn essential_daemons(setting: Setting<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
-    let mut zebra = vec![Stanza::line(format!(
-        "fpm address 127.0.0.1 port {}",
-        wire::fpm::PORT
-    ))];
+    // zebra reconnects whenever this line is repeated.
+    let mut zebra =
+        vec![Stanza::line(format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT)).initial()];
     let mut routes = static_routes(setting.statics);
     // A multihop neighbour may be behind the default route.
     let tracking =

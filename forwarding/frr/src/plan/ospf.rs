@@ -55,9 +55,15 @@ pub(super) fn text(setting: Setting<'_>, ospf: &Ospf) -> Vec<Stanza> {
     // Every twin has its block: one that is in use cannot be taken back.
     let interfaces = setting.twins.iter().map(|twin| {
         let entries = ospf.interfaces.iter().filter(|it| it.giid == twin.giid);
+        let secrets = entries
+            .clone()
+            .flat_map(|it| authentication(&it.authentication));
         let words = entries.flat_map(interface);
         let inner = words.map(|words| Stanza::line(format!("{on_interface} {words}")));
-        Stanza::block(format!("interface {}", device(twin.giid)), inner)
+        Stanza::block(
+            format!("interface {}", device(twin.giid)),
+            secrets.chain(inner),
+        )
     });
     let router = [id.initial()]
         .into_iter()
@@ -115,6 +121,26 @@ pub(super) fn restart_links(setting: Setting<'_>, ospf: &Ospf) -> Vec<RestartLin
     links
 }
 
+/// A secret is never removed before its successor is set, because ospfd does not authenticate while it has none.
+fn authentication(authentication: &OspfAuthentication) -> Vec<Stanza> {
+    let line = |words: &str| Stanza::line(format!("ip ospf {words}")).lingering();
+    match authentication {
+        OspfAuthentication::None => Vec::new(),
+        OspfAuthentication::Simple(password) => vec![
+            line("authentication-key").valued(password),
+            line("authentication"),
+        ],
+        OspfAuthentication::Md5(keys) => {
+            // ospfd signs with the key that it was given last.
+            let keys = keys.iter().map(|(id, key)| {
+                line(&format!("message-digest-key {id}")).valued(&format!("md5 {key}"))
+            });
+            keys.chain([line("authentication").valued(&"message-digest")])
+                .collect()
+        }
+    }
+}
+
 fn interface(interface: &OspfInterface) -> Vec<String> {
     let mut words = vec![
         format!("cost {}", interface.cost),
@@ -127,21 +153,6 @@ fn interface(interface: &OspfInterface) -> Vec<String> {
     }
     if interface.is_passive {
         words.push("passive".to_owned());
-    }
-    match &interface.authentication {
-        OspfAuthentication::None => {}
-        OspfAuthentication::Simple(password) => words.extend([
-            format!("authentication-key {password}"),
-            "authentication".to_owned(),
-        ]),
-        OspfAuthentication::Md5(keys) => {
-            // ospfd signs with the key that it was given last.
-            words.extend(
-                keys.iter()
-                    .map(|(id, key)| format!("message-digest-key {id} md5 {key}")),
-            );
-            words.push("authentication message-digest".to_owned());
-        }
     }
     // Last: with it the first hello leaves.
     words.push(format!("area {}", interface.area));

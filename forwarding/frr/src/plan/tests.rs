@@ -188,6 +188,34 @@ fn a_neighbour_overrides_the_defaults_of_the_protocol() {
 }
 
 #[test]
+fn ospf_is_never_without_a_key_while_keys_change() {
+    let ospf = |key: &str| {
+        plan(
+            &format!("O authentication-type md5\nO message-digest-key {key}"),
+            false,
+        )
+        .texts[&Daemon::Ospf]
+            .clone()
+    };
+    let commands = |new: &str| {
+        let mut lines = changes(&ospf("1 secret old"), &ospf(new)).unwrap();
+        lines.retain(|it| it.contains("-key"));
+        lines
+    };
+    assert_eq!(
+        commands("1 secret new"),
+        ["ip ospf message-digest-key 1 md5 new"]
+    );
+    assert_eq!(
+        commands("2 secret new"),
+        [
+            "ip ospf message-digest-key 2 md5 new",
+            "no ip ospf message-digest-key 1"
+        ]
+    );
+}
+
+#[test]
 fn what_is_set_by_role_is_set_on_standby_alone() {
     let by_role = ["set local-preference 7", "set metric 50"];
     for stands_by in [false, true] {
