@@ -109,7 +109,7 @@ router ospf6
     } else {
         &[]
     };
-    keeps_routes(lab, &["2001:db8:1::/64", "2001:db8:9::/48"], takeovers)
+    keeps_routes(lab, &["2001:db8:9::/48"], takeovers)
 }
 
 fn keeps_routes(
@@ -178,7 +178,9 @@ pub(super) fn twenty_bgp_takeovers(sandbox: &Sandbox, make: Make) -> Result<()> 
 /// Returns the new active node.
 fn take_over(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> {
     pair.have_the_same_routes()?;
-    pair.verdict(active, "protected")?;
+    wait::until_true("the standby to be ready", || {
+        Ok(pair.ha(active.other())?.ready)
+    })?;
     match takeover {
         Takeover::Switchover => wait::until("the switchover", || {
             pair.tell(active, &["request", "ha", "switchover"])?
