@@ -20,6 +20,7 @@
 //! | `stats` | Counters |
 //! | `io` | Devices, sockets and buffers |
 //! | `neighbors` | Neighbour table, address conflicts and multicast reports |
+//! | `diagnostics` | State of packet captures and pings |
 //! | `peers` | State of secure vector routing (SVR) paths |
 //! | `fabric` | Forwarding over the HA links |
 //! | `fast_path` | XDP and TC attachment, and next hops |
@@ -36,6 +37,7 @@
 //! once per batch to learn whether this node forwards, and a takeover needs nothing else.
 
 mod control;
+mod diagnostics;
 mod fabric;
 mod fast_path;
 pub mod io;
@@ -48,11 +50,14 @@ pub mod state;
 pub mod stats;
 mod worker;
 
+pub use control::capture::{Capture, CaptureError, CaptureStatus};
 pub use control::fabric::FabricHandle;
 pub use control::flows::FlowsHandle;
 pub use control::handle::Handle;
 pub use control::interfaces::InterfacesHandle;
 pub use control::nat_ports::NatPortsHandle;
+pub use control::neighbors::NeighborsHandle;
+pub use control::ping::{EchoOrigin, EchoOutcome, EchoPath, PingError, PingHandle};
 pub use control::punt::PuntHandle;
 pub use control::punt::PuntPort;
 pub use control::reconfigure::ConfigHandle;
@@ -66,6 +71,9 @@ pub use control::routes::RoutesHandle;
 pub use control::sessions::SessionsHandle;
 pub use control::start::{start, start_on};
 pub use control::status::StatusHandle;
+pub use diagnostics::capture_file::CaptureEnd;
+pub use diagnostics::echo::EchoResponse;
+pub use diagnostics::tap::CaptureOptions;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{FastPathState, FlowEntry};
 pub use io::device::{

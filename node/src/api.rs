@@ -3,6 +3,7 @@
 //! Queries go to [`crate::status`]. Requests that change state are in `configure`, `members` and `request`.
 
 pub(crate) mod configure;
+mod diagnostics;
 pub(crate) mod error;
 mod event_stream;
 mod flows;
@@ -66,6 +67,8 @@ use request::maintenance::set_maintenance;
 use request::routing::{clear_bgp, restart_routing};
 use request::switchover::switch_over;
 
+pub(crate) use diagnostics::capture::CaptureSlot;
+
 /// Implements the backend traits of `ops`, and owns the command senders. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Api {
@@ -81,6 +84,7 @@ pub(crate) struct Api {
     /// The socket has one and the network another, so that a remote client cannot lock an operator out of the shell.
     pub(crate) authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
     pub(crate) pair_key: wire::PairKey,
+    pub(crate) capture: CaptureSlot,
 }
 
 impl ops::Node for Api {
@@ -93,6 +97,10 @@ impl ops::Node for Api {
     }
 
     fn management_port(&self) -> Option<&dyn ops::ManagementPort> {
+        Some(self)
+    }
+
+    fn diagnostics_port(&self) -> Option<&dyn ops::DiagnosticsPort> {
         Some(self)
     }
 

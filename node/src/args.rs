@@ -38,9 +38,10 @@ fn reworded(words: &[String]) -> Vec<String> {
         _ => 0,
     });
     let command = match command.first().map(|it| it.to_ascii_lowercase()).as_deref() {
-        Some("show" | "request" | "clear" | "trace" | "delete") => {
-            cli::with_dashes(&Arguments::command(), command)
-        }
+        Some(
+            "show" | "request" | "clear" | "trace" | "delete" | "ping" | "service-ping"
+            | "traceroute",
+        ) => cli::with_dashes(&Arguments::command(), command),
         _ => command.to_vec(),
     };
     [&command, socket].concat()
@@ -98,6 +99,8 @@ pub(crate) enum Command {
     },
     /// Monitor both nodes live: threads, sessions, interfaces, alarms.
     Top(cli::TopArgs),
+    #[command(flatten)]
+    Diagnostic(cli::DiagnosticCommand),
     /// Check the kernel, privileges, devices and daemons, and print a fix for each problem.
     Doctor(crate::doctor::DoctorArgs),
     /// Show the state of a running node.

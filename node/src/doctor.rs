@@ -59,6 +59,7 @@ pub(crate) async fn run(args: DoctorArgs) -> ExitCode {
         managers::check(&devices, &mut report.check("network-managers")).await;
         daemons::check_frr(&site, &mut report.check("frr"));
         daemons::check_dnsmasq(&mut report.check("dnsmasq")).await;
+        daemons::check_tcpdump(&mut report.check("tcpdump")).await;
         running::check(&site, node, &mut report).await;
     }
     clocks::check(&mut report.check("clocks")).await;

@@ -67,6 +67,7 @@ fn main() -> ExitCode {
     match arguments.command.unwrap_or(shell) {
         Command::Shell { lines, args } => client(cli::run_shell(args, lines)),
         Command::Generate { directory } => generate::run(Arguments::command(), &directory),
+        Command::Diagnostic(command) => client(cli::run_diagnostic(command)),
         Command::Doctor(args) => client(doctor::run(args)),
         Command::Top(args) => client(cli::run_top(args)),
         Command::Node(args) => process(&args.config, Kind::Node),

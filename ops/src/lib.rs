@@ -15,6 +15,7 @@ mod rpc;
 mod unix;
 pub mod web;
 
+pub use backend::diagnostics::DiagnosticsPort;
 pub use backend::flows::FlowsPort;
 pub use backend::management::{EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 pub use backend::members::{MembersPort, Removal};

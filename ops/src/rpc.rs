@@ -1,5 +1,6 @@
 //! The gRPC services and their dispatcher, shared by the Unix socket and HTTPS.
 
+mod diagnostics;
 pub(crate) mod dispatch;
 mod drill;
 pub(crate) mod error;

@@ -40,6 +40,8 @@ macro_rules! stamped {
 stamped!(
     AcknowledgeAlarmsReply,
     AlarmsReply,
+    CaptureReply,
+    ClearNeighborsReply,
     ClearStatsReply,
     ClusterReply,
     CommitConfigReply,
@@ -75,6 +77,9 @@ stamped!(
     NeighborsReply,
     PeersReply,
     ServicePathsReply,
+    PingReply,
+    TracerouteReply,
+    SupportBundleReply,
     PlatformReply,
     ProcessorsReply,
     RedundancyGroupsReply,

@@ -66,6 +66,18 @@ impl Neighbors {
         }
     }
 
+    /// Removes the resolved entries that match, and returns their number.
+    pub fn clear(&mut self, interface: Option<Giid>, ip: Option<IpAddr>) -> usize {
+        let matches = |it: &NeighborRecord| {
+            interface.is_none_or(|giid| giid == it.interface) && ip.is_none_or(|ip| ip == it.ip)
+        };
+        let records: Vec<_> = self.iter().filter(matches).collect();
+        for record in &records {
+            self.entries.remove((record.interface, record.ip));
+        }
+        records.len()
+    }
+
     /// When [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.entries.next_deadline()

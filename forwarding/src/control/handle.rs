@@ -7,6 +7,8 @@ use crate::control::fabric::FabricHandle;
 use crate::control::flows::FlowsHandle;
 use crate::control::interfaces::InterfacesHandle;
 use crate::control::nat_ports::NatPortsHandle;
+use crate::control::neighbors::NeighborsHandle;
+use crate::control::ping::PingHandle;
 use crate::control::punt::PuntHandle;
 use crate::control::reconfigure::ConfigHandle;
 use crate::control::replication::ReplicationHandle;
@@ -52,6 +54,16 @@ impl Handle {
     /// Reads the state of interfaces and their devices.
     pub fn interfaces(&self) -> InterfacesHandle<'_> {
         InterfacesHandle(&self.0)
+    }
+
+    /// Changes the neighbour cache.
+    pub fn neighbors(&self) -> NeighborsHandle<'_> {
+        NeighborsHandle(&self.0)
+    }
+
+    /// Sends echo requests.
+    pub fn ping(&self) -> PingHandle<'_> {
+        PingHandle(&self.0)
     }
 
     /// Starts the fabric and notifies it of link and role changes.

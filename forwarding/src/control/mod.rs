@@ -1,5 +1,6 @@
 //! Starts, reconfigures and queries the data plane, and runs its auxiliary threads.
 
+pub(crate) mod capture;
 mod context;
 mod devices;
 pub(crate) mod fabric;
@@ -8,6 +9,8 @@ pub(crate) mod flows;
 pub(crate) mod handle;
 pub(crate) mod interfaces;
 pub(crate) mod nat_ports;
+pub(crate) mod neighbors;
+pub(crate) mod ping;
 mod ports;
 pub(crate) mod punt;
 pub(crate) mod reconfigure;

@@ -246,6 +246,18 @@ impl FastPath {
         self.attacher.lock().program.flows()
     }
 
+    pub(crate) fn capture(&self) -> Result<xdp::Capture, LoadError> {
+        self.attacher.lock().program.capture()
+    }
+
+    /// The interface that has `slot` in the maps.
+    pub(crate) fn interface_at(&self, slot: u16) -> Option<Giid> {
+        let members = self.members.load();
+        members.iter().find_map(|(giid, member)| {
+            (member.as_ref().ok()?.place.slot() == slot).then_some(*giid)
+        })
+    }
+
     /// The first level that forwards frames from an interface.
     pub(crate) fn path(&self, interface: Giid) -> FastPathState {
         let level = self.member(interface).and_then(|member| match member.xdp {

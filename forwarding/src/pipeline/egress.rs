@@ -81,6 +81,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         if is_peered && self.encrypts(session.service()) {
             return Err(DropReason::EncryptionMismatch);
         }
+        let is_ping = super::ping::is_ping_reply(&leaving);
+        if is_ping && self.env.take_ping_response(packet, &leaving, 0) {
+            return Ok(Outcome::Consumed);
+        }
         if is_peered && self.sends_only_the_copy(packet, hit, hop)? {
             return Ok(self.has_gone(packet, hit, segment, None));
         }
@@ -97,24 +101,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if arrived != leaving {
             rewrite::translate(packet.frame, &packet.ip, leaving.src, leaving.dst)?;
-            let is_fragmented = packet.ip.fragment.is_some()
-                || matches!(
-                    way,
-                    EgressMode::Out {
-                        size: Size::Fragments,
-                        ..
-                    }
-                );
-            if let IpAddr::V4(inside) = arrived.src.ip
-                && is_fragmented
-                && leaving.src.ip != inside
-            {
-                rewrite::offset_identification(
-                    packet.frame,
-                    &packet.ip,
-                    identification_offset(inside),
-                )?;
-            }
+            offset_fragments(packet, way, arrived.src.ip, leaving.src.ip)?;
         }
         if let Offload::Segments(segments) = packet.offload {
             seed_checksum(
@@ -126,7 +113,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let bytes = packet.ip.ip_len();
         let _progress = self.state.table.touch(hit, segment, bytes, self.env.now);
-        if matches!(way, EgressMode::Out { .. }) {
+        // The fast path would deliver later replies of a service-ping to the host.
+        if matches!(way, EgressMode::Out { .. }) && !is_ping {
             self.offload_flow(packet, hit);
         }
         self.send(packet, way)
@@ -288,6 +276,30 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
         }
     }
+}
+
+/// Applies [`identification_offset`] to a translated packet that leaves in fragments.
+fn offset_fragments(
+    packet: &mut Packet<'_>,
+    way: EgressMode,
+    inside: IpAddr,
+    outside: IpAddr,
+) -> Result<(), DropReason> {
+    let is_fragmented = packet.ip.fragment.is_some()
+        || matches!(
+            way,
+            EgressMode::Out {
+                size: Size::Fragments,
+                ..
+            }
+        );
+    if let IpAddr::V4(inside) = inside
+        && is_fragmented
+        && outside != inside
+    {
+        rewrite::offset_identification(packet.frame, &packet.ip, identification_offset(inside))?;
+    }
+    Ok(())
 }
 
 /// Keeps equal identifications of different inside hosts apart after translation (RFC 6864 §5.3.1). The offset is unique

@@ -70,6 +70,7 @@ impl Env {
     }
 
     pub(crate) fn log_dropped_frame(&self, port: PortIndex, frame: &[u8], reason: DropReason) {
+        self.capture_drop(port, frame, reason);
         if !UNLISTED.contains(&reason)
             && let Some(interface) = self.topology.interface(port)
             && let Ok(Frame::Ip(ip)) = parse(frame)

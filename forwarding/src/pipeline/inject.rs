@@ -13,6 +13,7 @@ use crate::io::gso::seed_checksum;
 use crate::io::port::Offload;
 use crate::model::plan::{Interface, OwnRole};
 use crate::neighbors::table::NeighborKey;
+use crate::state::env::Env;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -30,7 +31,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if ip.dst.is_multicast() {
             return Ok(Outcome::Consumed);
         }
-        let hop = self.route_from_service(&flow).ok_or(DropReason::NoRoute)?;
+        let hop = env.route_from_service(&flow).ok_or(DropReason::NoRoute)?;
         let egress = env
             .topology
             .by_giid(hop.interface)
@@ -72,26 +73,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         rewrite::set_macs(packet.frame, known.use_mac(), mac);
         self.transmit(packet, egress.port, size(packet, egress.plan.mtu))?;
         Ok(Outcome::Sent)
-    }
-
-    /// Prefers the interface of the source address, so that a reply leaves by the uplink of its request.
-    fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
-        let (env, topology) = (self.env, &self.env.topology);
-        let through = |interface| env.reply_hop(interface, &flow.reversed()).ok();
-        let home = topology
-            .own(flow.src.ip)
-            .and_then(|own| topology.interface(own.port));
-        home.and_then(through).or_else(|| {
-            let routed = env.route(flow.dst.ip, flow, |giid| topology.by_giid(giid).is_some());
-            let is_live = |hop: &Hop| env.routing.next_hops.is_live(*hop);
-            let uplinks = topology.interfaces.iter().filter(|it| it.plan.source_nat);
-            let mut hops = env
-                .uplink_hop(flow)
-                .into_iter()
-                .chain(routed)
-                .chain(uplinks.filter_map(through));
-            hops.clone().find(is_live).or_else(|| hops.next())
-        })
     }
 
     /// Sends a packet from FRR. A node that has lost the role sends nothing from a virtual address, so that its FRR cannot
@@ -169,6 +150,28 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(NeighborKey {
             interface: giid,
             ip: neighbor,
+        })
+    }
+}
+
+impl Env {
+    /// Prefers the interface of the source address, so that a reply leaves by the uplink of its request.
+    pub(crate) fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
+        let topology = &self.topology;
+        let through = |interface| self.reply_hop(interface, &flow.reversed()).ok();
+        let home = topology
+            .own(flow.src.ip)
+            .and_then(|own| topology.interface(own.port));
+        home.and_then(through).or_else(|| {
+            let routed = self.route(flow.dst.ip, flow, |giid| topology.by_giid(giid).is_some());
+            let is_live = |hop: &Hop| self.routing.next_hops.is_live(*hop);
+            let uplinks = topology.interfaces.iter().filter(|it| it.plan.source_nat);
+            let mut hops = self
+                .uplink_hop(flow)
+                .into_iter()
+                .chain(routed)
+                .chain(uplinks.filter_map(through));
+            hops.clone().find(is_live).or_else(|| hops.next())
         })
     }
 }

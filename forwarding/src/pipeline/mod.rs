@@ -33,6 +33,7 @@ mod migrate;
 mod mss;
 mod multicast;
 mod offload;
+mod ping;
 mod punt;
 mod return_path;
 mod revalidate;
@@ -191,7 +192,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.env.take_probe_reply(packet) {
+        if self.env.take_probe_reply(packet) || self.env.take_local_ping_response(packet) {
             return Ok(Outcome::Consumed);
         }
         if !self.env.parts.forwards() {

@@ -12,7 +12,7 @@ use crate::state::env::Env;
 
 impl Env {
     /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
-    pub(super) fn reply_hop(
+    pub(crate) fn reply_hop(
         &self,
         interface: &Interface,
         key: &FlowKey,

@@ -211,6 +211,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             packet.ip.src
         };
+        if self
+            .env
+            .take_ping_response(packet, &FlowKey { src, dst, protocol }, 0)
+        {
+            return Ok(Outcome::Consumed);
+        }
         let way = self.way(packet, hop, dst.ip)?;
         if matches!(way, EgressMode::Waits) {
             return Ok(Outcome::Waiting);

@@ -45,6 +45,8 @@ impl Shard {
                 });
             }
             self.env.counters.drops.count(DropReason::QueueTimeout);
+            self.env
+                .capture_drop(input.ingress, &input.frame, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
         self.state.is_crowded = false;

@@ -136,6 +136,8 @@ impl Shard {
         if self.env.now.saturating_since(input.queued_at) > QUEUE_LIMIT {
             self.env.counters.packets.add(1);
             self.env.counters.drops.count(DropReason::QueueTimeout);
+            self.env
+                .capture_drop(input.ingress, &input.frame, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
         self.process(input.lend(), out)

@@ -75,6 +75,8 @@ impl Shard {
         self.pipeline(out).tick_paths();
         while let Some(input) = self.state.svr.early.next_overdue(now) {
             self.env.counters.drops.count(DropReason::UnknownWaypoint);
+            self.env
+                .capture_drop(input.ingress, &input.frame, DropReason::UnknownWaypoint);
             self.env.shared.pool.give_back(input.frame);
         }
         let Some((next, _)) = self.state.svr.watch.filter(|(_, due)| *due <= now) else {

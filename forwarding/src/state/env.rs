@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use types::{FlowKey, Giid, Hop, Instant, MacAddr, Part, PerGroup};
+use types::{DropReason, FlowKey, Giid, Hop, Instant, MacAddr, Part, PerGroup};
 
-use crate::model::plan::{Interface, Topology};
+use crate::model::plan::{Interface, PortIndex, Topology};
 use crate::model::routing::Routing;
 use crate::neighbors::table::NeighborMap;
 use crate::peers::Peers;
@@ -56,6 +56,15 @@ impl Env {
     ) -> Option<Hop> {
         self.routing
             .hop(&self.topology.plan.fib, destination, key, suits)
+    }
+
+    /// Passes a dropped frame to the running capture, if any.
+    pub(crate) fn capture_drop(&self, ingress: PortIndex, frame: &[u8], reason: DropReason) {
+        if let Some(tap) = &*self.shared.tap.load()
+            && let Some(interface) = self.topology.interface(ingress)
+        {
+            tap.dropped(interface.plan.giid, frame, reason);
+        }
     }
 
     /// This node's part on `interface`.

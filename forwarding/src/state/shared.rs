@@ -10,11 +10,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use ::nat::Nat;
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use runtime::Outlet;
 use types::{Coverage, Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord};
 
+use crate::diagnostics::echo::PendingEchoes;
+use crate::diagnostics::tap::Tap;
 use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, FastPathState};
 use crate::io::pool::BufferPool;
@@ -63,6 +65,10 @@ pub struct Shared {
     pub(crate) answering_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     /// The reachability probes of service paths.
     pub(crate) path_probes: Mutex<crate::neighbors::path_probes::PathProbes>,
+    /// The unanswered requests of ping and traceroute.
+    pub(crate) echoes: Mutex<PendingEchoes>,
+    /// Present while a capture runs.
+    pub(crate) tap: ArcSwapOption<Tap>,
     /// Buffers for frames between workers.
     pub pool: BufferPool,
     /// Who else says that it has our addresses.
@@ -110,6 +116,8 @@ impl Shared {
             silent_gateways: Mutex::default(),
             answering_gateways: Mutex::default(),
             path_probes: Mutex::default(),
+            echoes: Mutex::default(),
+            tap: ArcSwapOption::empty(),
             first_packet: PerGroup::default(),
             coverage: PerGroup::from_fn(|_| AtomicU8::new(code(Coverage::default()))),
             fast_path: OnceLock::new(),

@@ -44,7 +44,8 @@ pub(crate) struct WorkerIo {
 
 impl WorkerIo {
     /// A batch begins.
-    pub(crate) const fn begin(&mut self, now: Instant) {
+    pub(crate) fn begin(&mut self, now: Instant) {
+        self.ports.tap = self.shared.tap.load_full();
         self.now = now;
     }
 

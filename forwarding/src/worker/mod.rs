@@ -249,6 +249,11 @@ impl Worker {
 
     /// Processes a frame from the fabric or from a local service.
     fn take_carried(&mut self, interface: Giid, input: QueuedFrame) {
+        if let Some(tap) = &self.io.ports.tap
+            && matches!(input.stage, Stage::Arrived | Stage::Crossed)
+        {
+            tap.received(interface, &input.frame);
+        }
         // A frame that has crossed to its session's owner was counted by the other node.
         if input.stage == Stage::Arrived
             && let Some(port) = self.shard.port_of(interface)

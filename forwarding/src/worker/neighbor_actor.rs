@@ -50,6 +50,12 @@ pub(crate) enum Message {
     MembershipQuery(Giid),
     /// By the cluster.
     Learn(Vec<NeighborRecord>),
+    /// Removes the matching entries, and replies with their number.
+    Clear {
+        interface: Option<Giid>,
+        ip: Option<IpAddr>,
+        reply: tokio::sync::oneshot::Sender<usize>,
+    },
     /// A new plan.
     Reconfigure {
         /// The plan.
@@ -113,6 +119,7 @@ impl NeighborActor {
     /// Handles what waits, then publishes once.
     pub(crate) fn turn(&mut self, first: Option<Message>) {
         let now = self.clock.now();
+        self.senders.tap = self.shared.tap.load_full();
         let mut next = first;
         for _ in 0..MESSAGES_A_TURN {
             let Some(message) = next.or_else(|| self.messages.try_next()) else {
@@ -180,6 +187,16 @@ impl NeighborActor {
                     self.state.reports = Reports::default();
                 }
                 self.learn_subnets();
+            }
+            Message::Clear {
+                interface,
+                ip,
+                reply,
+            } => {
+                let cleared = self.machine.clear(interface, ip);
+                self.state.changed = true;
+                self.publish();
+                let _unwanted = reply.send(cleared);
             }
             Message::Workers(listeners) => self.listeners = listeners,
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ahash::HashSet;
 use types::{DropReason, Giid, MacAddr, VlanId};
 
+use crate::diagnostics::tap::Tap;
 use crate::fabric::LinkRelay;
 use crate::io::port::{Flushed, Offload, Port, Tagger};
 use crate::model::plan::PortIndex;
@@ -87,6 +88,8 @@ pub(crate) struct Ports {
     pub(crate) devices: Vec<DevicePort>,
     interfaces: Vec<InterfacePort>,
     tagger: Tagger,
+    /// The running capture, as of this batch.
+    pub(crate) tap: Option<Arc<Tap>>,
     /// Frames that reached no port since the last flush.
     lost: Flushed,
 }
@@ -144,6 +147,9 @@ impl Ports {
         let interface = self.interfaces.get_mut(index.0)?;
         interface.counters.rx_packets.add(1);
         interface.counters.rx_bytes.add(frame.len() as u64);
+        if let Some(tap) = &self.tap {
+            tap.received(interface.giid, frame);
+        }
         if let Some(relay) = &mut interface.relay
             && relay.peer_wants(frame)
             && !relay.carry(frame, offload)
@@ -164,6 +170,9 @@ impl Ports {
             self.lost.down += 1;
             return;
         };
+        if let Some(tap) = &self.tap {
+            tap.sent(interface.giid, frame);
+        }
         if let Some(relay) = interface.relay.as_mut().filter(|it| it.is_borrowed()) {
             let is_sent = relay.carry(frame, offload);
             self.lost.refused += u64::from(!is_sent);

@@ -2,6 +2,7 @@
 /* Map layouts. src/layout.rs mirrors them, and the loader checks their sizes. */
 #pragma once
 
+#include <linux/filter.h>
 #include <linux/types.h>
 
 #define INTERFACES 8192
@@ -112,4 +113,24 @@ struct row {
 	__u32 first; /* the device's first socket in `processors` */
 	__u8 macs[3][6]; /* the accepted destinations */
 	__u16 unused;
+};
+
+#define FILTER_LENGTH 512
+#define MAX_SNAP_LENGTH 65600
+#define ANY_INTERFACE 0xffffffff
+
+struct capture {
+	__u32 snap_length; /* 0: no capture runs */
+	__u32 interface;
+	struct sock_filter filter[FILTER_LENGTH];
+};
+
+#define SAMPLE_OUTBOUND 1
+#define SAMPLE_TC 2
+#define SAMPLE_UNFILTERED 4
+
+/* Precedes each captured frame. */
+struct sample {
+	__u64 time; /* monotonic nanoseconds */
+	__u32 length, captured, interface, flags;
 };

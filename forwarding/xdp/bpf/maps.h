@@ -27,6 +27,13 @@ MAP(traffic, PERCPU_ARRAY, INTERFACES, 0, 4, sizeof(struct traffic));
 MAP(trunks, HASH, INTERFACES, BPF_F_NO_PREALLOC, 4, 4);
 MAP(rows, HASH, INTERFACES, BPF_F_NO_PREALLOC, sizeof(struct row_key), sizeof(struct row));
 MAP(processors, XSKMAP, XSK_DEVICES * QUEUES, 0, 4, 4);
+MAP(capture, ARRAY, 1, 0, 4, sizeof(struct capture));
+MAP(samples_lost, ARRAY, 1, 0, 4, 8);
+
+struct {
+	__uint(type, BPF_MAP_TYPE_RINGBUF);
+	__uint(max_entries, 4 << 20);
+} samples SEC(".maps");
 
 static __always_inline void *element(void *map, __u32 key)
 {

@@ -11,6 +11,7 @@
 #include <linux/if_packet.h>
 #include <linux/pkt_cls.h>
 
+#include "capture.h"
 #include "forward.h"
 
 #define ACCEPT -1
@@ -159,6 +160,8 @@ int tandem_tc(struct __sk_buff *skb)
 	in = element(&interfaces, route->decision.interface);
 	if (in && in->missed)
 		in->missed = 0;
+	if (is_capturing())
+		capture_tc(skb, route->decision.interface, 0);
 
 	/* These helpers fail only when the kernel is out of memory. */
 	excess = trailer(skb->len - ETH_HLEN, claim->packet.length);
@@ -171,5 +174,7 @@ int tandem_tc(struct __sk_buff *skb)
 	if (route->to.vlan && bpf_skb_vlan_push(skb, bpf_htons(ETH_P_8021Q), route->to.vlan))
 		return TC_ACT_SHOT;
 	count_forwarded(route->decision.interface, route->to.interface, route->decision.groups, claim->packet.length);
+	if (is_capturing())
+		capture_tc(skb, route->to.interface, SAMPLE_OUTBOUND);
 	return bpf_redirect(route->to.ifindex, 0);
 }

@@ -2,6 +2,7 @@
 /* The XDP level. It forwards a frame, gives it to an AF_XDP socket, or passes it on to the TC level. */
 #pragma once
 
+#include "capture.h"
 #include "forward.h"
 
 #define VLAN_HLEN 4
@@ -86,6 +87,8 @@ __noinline int xdp_send(struct xdp_md *ctx, const struct next_hop *to, __u32 l2,
 		frame[6] = bpf_htons(ETH_P_8021Q);
 		frame[7] = bpf_htons(to->vlan);
 	}
+	if (is_capturing())
+		capture_xdp(ctx, to->vlan ? VLAN_HLEN : 0, to->interface, SAMPLE_OUTBOUND);
 	return bpf_redirect(to->ifindex, 0);
 }
 
@@ -124,6 +127,8 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 	if (!may_redirect(&route))
 		return XDP_PASS;
 	count_flow(flow, packet.length, time);
+	if (is_capturing())
+		capture_xdp(ctx, l2 - ETH_HLEN, route.decision.interface, 0);
 
 	change = rewrite(l3, &packet, &route.decision, is_v6);
 	if (change.ports) {

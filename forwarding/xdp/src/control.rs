@@ -67,7 +67,7 @@ impl Control {
 }
 
 /// The clock that the program reads, in nanoseconds.
-pub(crate) fn monotonic() -> io::Result<u64> {
+pub fn monotonic() -> io::Result<u64> {
     let now = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC)?);
     Ok(u64::try_from(now.as_nanos()).unwrap_or(u64::MAX))
 }

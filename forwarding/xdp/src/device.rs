@@ -16,6 +16,11 @@ impl DevicePlace {
         self.ifindex
     }
 
+    /// The interface's index in the maps.
+    pub const fn slot(&self) -> u16 {
+        self.slot
+    }
+
     /// The interface's VLAN.
     pub const fn vlan(&self) -> VlanId {
         self.vlan

@@ -13,6 +13,7 @@
 //! The programs make no policy or routing decisions. They pass unmatched frames on unchanged, so
 //! the router works without them, only slower.
 
+mod capture;
 mod control;
 mod device;
 mod error;
@@ -27,7 +28,8 @@ mod receiver;
 mod syscall;
 mod tc;
 
-pub use control::Control;
+pub use capture::{Capture, Sample};
+pub use control::{Control, monotonic};
 pub use device::{DevicePlace, Mode};
 pub use error::LoadError;
 pub use features::{XdpFeatures, has_shaper, xdp_features};

@@ -11,6 +11,7 @@ use aya::programs::{ProgramError, SchedClassifier, SocketFilter, Xdp};
 use aya::{Ebpf, EbpfLoader, VerifierLogLevel, include_bytes_aligned};
 use types::{MacAddr, VlanId};
 
+use crate::capture::Capture;
 use crate::control::Control;
 use crate::device::{DevicePlace, Mode};
 use crate::error::LoadError;
@@ -85,6 +86,11 @@ impl Program {
             ebpf,
         };
         Ok((program, control, next_hops))
+    }
+
+    /// Opens the capture facility.
+    pub fn capture(&self) -> Result<Capture, LoadError> {
+        Capture::open(&self.ebpf)
     }
 
     /// A writer of flows, for one session processor.

@@ -159,6 +159,14 @@ fn method_reads(method: &MethodDescriptor, message: &[u8]) -> bool {
 fn is_to_be_obeyed(method: &str, message: &[u8]) -> bool {
     match method {
         "Rotate" | "FinalizeUpgrade" => <()>::decode(message).is_ok(),
+        // Mutation can produce any address.
+        "Ping" => {
+            proto::ops::PingRequest::decode(message).is_ok_and(|it| is_address(&it.destination))
+        }
+        "ServicePing" => proto::ops::ServicePingRequest::decode(message)
+            .is_ok_and(|it| is_address(&it.destination)),
+        "Traceroute" => proto::ops::TracerouteRequest::decode(message)
+            .is_ok_and(|it| is_address(&it.destination)),
         "Drill" => DrillRequest::decode(message).is_ok(),
         "Switchover" => SwitchoverRequest::decode(message).is_ok_and(|order| !order.dry_run),
         "Maintain" => MaintenanceRequest::decode(message)
@@ -171,6 +179,10 @@ fn is_to_be_obeyed(method: &str, message: &[u8]) -> bool {
         "Replace" => ReplaceRequest::decode(message).is_ok_and(|order| is_member(&order.name)),
         _ => false,
     }
+}
+
+fn is_address(text: &str) -> bool {
+    text.parse::<std::net::IpAddr>().is_ok()
 }
 
 fn is_member(name: &str) -> bool {

@@ -66,6 +66,11 @@ fn everything_arrives_and_a_takeover_needs_no_recovery(sandbox: &Sandbox) -> Res
         since < 1.0,
         "the hub has heard {since} words about sessions"
     );
+    let ping = format!("service-ping {FILES} tenant lan interval 50ms timeout 10");
+    peers
+        .branch
+        .tell(peers.active, &["shell", &ping])?
+        .did("4 received")?;
     peers.connect(FILES.into()).map(drop)
 }
 

@@ -39,3 +39,11 @@ pub(super) async fn check_dnsmasq(check: &mut Check<'_>) {
         None => check.skip("not installed; only the DHCP server and DNS forwarder need it"),
     }
 }
+
+pub(super) async fn check_tcpdump(check: &mut Check<'_>) {
+    let banner = output("tcpdump", &["--version"]).await.unwrap_or_default();
+    match banner.lines().next() {
+        Some(version) => check.otherwise_ok(version.replace(" version", "")),
+        None => check.skip("not installed; only capture filters need it"),
+    }
+}

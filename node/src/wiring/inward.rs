@@ -127,6 +127,7 @@ fn start_api(
         routing_orders,
         turn: Arc::default(),
         authenticators: Default::default(),
+        capture: crate::api::CaptureSlot::default(),
         pair_key: parts.pair_key.clone(),
     }
 }

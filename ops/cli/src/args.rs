@@ -9,6 +9,7 @@ use types::Protocol;
 
 mod clear;
 mod configure;
+mod diagnostics;
 mod flows;
 mod ha;
 mod members;
@@ -21,6 +22,11 @@ mod system;
 
 pub use clear::ClearCommand;
 pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
+pub use diagnostics::{
+    BundleArgs, CaptureArgs, ClearArpArgs, DiagnosticCommand, PingArgs, SaveCommand,
+    ServicePingArgs, TracerouteArgs,
+};
+pub(crate) use diagnostics::{EchoArgs, PathArgs};
 pub use flows::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
 pub use members::{

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use proto::badge::CallMetadata;
+use proto::ops::diagnostics_client::DiagnosticsClient;
 use proto::ops::flows_client::FlowsClient;
 use proto::ops::management_client::ManagementClient;
 use proto::ops::operator_client::OperatorClient;
@@ -126,6 +127,19 @@ impl<'a> Client<'a> {
             call(FlowsClient::new(channel).max_decoding_message_size(LARGEST_REPLY))
         })
         .await
+    }
+
+    /// Makes one call of the `Diagnostics` service.
+    pub(crate) async fn diagnose<T, F>(
+        &self,
+        call: impl FnOnce(DiagnosticsClient<Channel>) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let node =
+            DiagnosticsClient::new(self.channel.clone()).max_decoding_message_size(LARGEST_REPLY);
+        answer(self.socket, AGREEMENT, call(node)).await
     }
 
     /// Makes one call about the past or the alarms, and waits for its reply.

@@ -14,6 +14,7 @@ mod admin;
 mod args;
 mod client;
 mod configure;
+mod diagnostics;
 mod failure;
 mod flows;
 mod import;
@@ -40,6 +41,10 @@ pub use args::{
     RoutingRequest, RoutingView,
 };
 pub use args::{
+    BundleArgs, CaptureArgs, ClearArpArgs, DiagnosticCommand, PingArgs, SaveCommand,
+    ServicePingArgs, TracerouteArgs,
+};
+pub use args::{
     CandidateArgs, ClusterRequest, CommitArgs, ConfigArgs, ConfigureCommand, DropsArgs, Event,
     ExplainArgs, ForceQuorumArgs, HaArgs, HaRequest, HaView, MaintenanceArgs, RequestCommand,
     RequestOptions, Rows, SessionsArgs, ShowCommand, ShowOptions, SwitchoverArgs, ValidateArgs,
@@ -51,6 +56,7 @@ pub use args::{
 };
 pub use args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 pub use configure::{Committed, configure, run_configure};
+pub use diagnostics::run_diagnostic;
 pub use failure::{
     EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_PARTIAL,
     EXIT_STALE, EXIT_UNKNOWN, Failure,

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use proto::ops::{
-    AcknowledgeAlarmsRequest, ClearBgpRequest, ClearStatsRequest, DrillRequest,
-    DropCandidatesRequest, MaintenanceRequest, RestartRoutingRequest, SurviveClusterRequest,
-    SwitchoverRequest, ThawClusterRequest,
+    AcknowledgeAlarmsRequest, ClearBgpRequest, ClearNeighborsRequest, ClearStatsRequest,
+    DrillRequest, DropCandidatesRequest, MaintenanceRequest, RestartRoutingRequest,
+    SurviveClusterRequest, SwitchoverRequest, ThawClusterRequest,
 };
 
 use crate::args::{
@@ -80,6 +80,14 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
         RequestCommand::Cluster(ClusterRequest::Survive(args)) => {
             tell!(survive_cluster, SurviveClusterRequest { force: args.force })
         }
+        RequestCommand::Routing(RoutingRequest::ClearArp(args)) => tell!(
+            diagnose,
+            clear_neighbors,
+            ClearNeighborsRequest {
+                interface: args.interface.clone(),
+                address: args.ip.clone()
+            }
+        ),
         RequestCommand::Routing(RoutingRequest::ClearBgp(args)) => tell!(
             clear_bgp,
             ClearBgpRequest {
@@ -136,6 +144,7 @@ const fn look_at(command: &RequestCommand) -> &'static str {
         RequestCommand::Stats(_) => "tandem show stats",
         RequestCommand::Ha(_) => "tandem show ha",
         RequestCommand::Cluster(_) => "tandem show cluster",
+        RequestCommand::Routing(RoutingRequest::ClearArp(_)) => "tandem show neighbors",
         RequestCommand::Routing(_) => "tandem show routing convergence",
     }
 }

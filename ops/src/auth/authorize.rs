@@ -17,7 +17,10 @@ impl Requirement {
     pub(crate) fn of(method: &str) -> Self {
         match method {
             _ if method.starts_with("ShowConfig")
-                || matches!(method, "CompareConfig" | "PreviewConfig") =>
+                || matches!(
+                    method,
+                    "CompareConfig" | "PreviewConfig" | "CreateSupportBundle"
+                ) =>
             {
                 Self::One(Capability::ConfigRead)
             }
@@ -25,7 +28,8 @@ impl Requirement {
             "CommitConfig" | "ConfirmConfig" => Self::One(Capability::ConfigWrite),
             "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "ClearBgp"
             | "SurviveCluster" | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms"
-            | "Revoke" | "Remove" | "Rotate" | "DeleteSessions" | "FinalizeUpgrade" => {
+            | "Revoke" | "Remove" | "Rotate" | "DeleteSessions" | "FinalizeUpgrade" | "Ping"
+            | "ServicePing" | "Traceroute" | "ClearNeighbors" => {
                 Self::One(Capability::Provisioning)
             }
             "QueryStats" | "ClearStats" => Self::Nothing,
@@ -67,6 +71,7 @@ mod tests {
             include_str!("../../../proto/schema/ops.proto"),
             include_str!("../../../proto/schema/flows.proto"),
             include_str!("../../../proto/schema/members.proto"),
+            include_str!("../../../proto/schema/diagnostics.proto"),
             include_str!("../../../proto/schema/management.proto"),
         ];
         let lines = schemas.iter().flat_map(|schema| schema.lines());
@@ -81,7 +86,7 @@ mod tests {
         };
         assert_eq!(
             needing(Requirement::Everything).collect::<Vec<_>>(),
-            ["Invite", "Replace"]
+            ["Invite", "Replace", "StartCapture", "ReadCapture"]
         );
         assert!(needing(Requirement::Nothing).count() > 20);
         for method in needing(Requirement::Nothing) {

@@ -16,6 +16,7 @@ use proto::ops::{
 use types::Revision;
 use types::stat::Family;
 
+use super::diagnostics::DiagnosticsPort;
 use super::management::ManagementPort;
 use super::members::MembersPort;
 use crate::query::view::{FibFilter, RibFilter, SessionFilter};
@@ -130,6 +131,10 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// Capture and probes; `None` without a data plane.
+    fn diagnostics_port(&self) -> Option<&dyn DiagnosticsPort> {
+        None
+    }
     /// The past, the alarms and who may do what; `None` where nothing is kept and everybody may do everything.
     fn management_port(&self) -> Option<&dyn ManagementPort> {
         None

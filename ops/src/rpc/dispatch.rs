@@ -2,6 +2,7 @@
 
 use http_body_util::Full;
 use proto::badge::CallMetadata;
+use proto::ops::diagnostics_server::DiagnosticsServer;
 use proto::ops::flows_server::FlowsServer;
 use proto::ops::management_server::ManagementServer;
 use proto::ops::members_server::MembersServer;
@@ -190,6 +191,7 @@ fn routes(place: &NodeSlot) -> Routes {
     Routes::new(OperatorServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
         .add_service(FlowsServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
         .add_service(ManagementServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
+        .add_service(DiagnosticsServer::new(api()))
         .add_service(MembersServer::new(MembersApi {
             place: place.clone(),
         }))

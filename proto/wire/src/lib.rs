@@ -19,6 +19,7 @@ mod bytes;
 pub mod arp;
 pub mod bfd;
 pub mod build;
+pub mod capture;
 pub mod checksum;
 pub mod dhcp;
 pub mod ethernet;

@@ -16,6 +16,8 @@
 mod arp;
 #[path = "../fuzz/src/bfd.rs"]
 mod bfd;
+#[path = "../fuzz/src/capture.rs"]
+mod capture;
 #[path = "../fuzz/src/dhcp.rs"]
 mod dhcp;
 #[path = "../fuzz/src/extensions.rs"]
@@ -98,6 +100,11 @@ fn what_crosses_the_fabric_holds_its_claims_on_changed_seeds() {
 #[test]
 fn routes_of_a_routing_stack_hold_their_claims_on_changed_seeds() {
     mutation::on_changed_seeds("fpm", COUNT, fpm::run);
+}
+
+#[test]
+fn capture_filters_end_on_changed_seeds() {
+    mutation::on_changed_seeds("capture", COUNT, capture::run);
 }
 
 #[test]

@@ -119,6 +119,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let segment = crate::pipeline::session_lookup::segment(&packet.ip)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let leaving = session.outgoing(hit.direction);
+        if self.env.take_ping_response(packet, &leaving, data.start) {
+            return Ok(Outcome::Consumed);
+        }
         let way = self.way(packet, session.hop(hit.direction), leaving.dst.ip)?;
         if matches!(way, EgressMode::Waits) {
             return Ok(Outcome::Waiting);

@@ -2,7 +2,9 @@
 
 use clap::Subcommand;
 
-use super::{ClearBgpArgs, RequestCommand, RequestOptions, RoutingRequest, StatsRequest};
+use super::{
+    ClearArpArgs, ClearBgpArgs, RequestCommand, RequestOptions, RoutingRequest, StatsRequest,
+};
 
 /// Reset counters or protocol state.
 #[derive(Clone, Debug, Subcommand)]
@@ -11,6 +13,12 @@ pub enum ClearCommand {
     /// Reset the counters in your own show stats.
     #[command(after_help = "Examples:\n  tandem clear stats")]
     Stats(RequestOptions),
+    /// Remove ARP and IPv6 neighbor entries.
+    #[command(
+        visible_alias = "neighbors",
+        after_help = "Examples:\n  tandem clear arp\n  tandem clear arp --ip 203.0.113.10"
+    )]
+    Arp(ClearArpArgs),
     /// Reset BGP sessions. Both sides may withdraw their routes until a session is back.
     #[command(
         after_help = "Examples:\n  tandem clear bgp 203.0.113.10\n  tandem clear bgp all --soft"
@@ -22,6 +30,7 @@ impl From<ClearCommand> for RequestCommand {
     fn from(command: ClearCommand) -> Self {
         match command {
             ClearCommand::Stats(options) => Self::Stats(StatsRequest::Clear(options)),
+            ClearCommand::Arp(args) => Self::Routing(RoutingRequest::ClearArp(args)),
             ClearCommand::Bgp(args) => Self::Routing(RoutingRequest::ClearBgp(args)),
         }
     }

@@ -107,6 +107,7 @@ impl RequestCommand {
             Self::Ha(HaRequest::Switchover(args)) => &args.options,
             Self::Ha(HaRequest::Maintenance(args)) => &args.options,
             Self::Cluster(ClusterRequest::Survive(args)) => &args.options,
+            Self::Routing(RoutingRequest::ClearArp(args)) => &args.options,
             Self::Routing(RoutingRequest::ClearBgp(args)) => &args.options,
             Self::Ha(HaRequest::Drill(args)) => &args.options,
             Self::Cluster(ClusterRequest::Thaw(options))

@@ -106,6 +106,9 @@ Examples:
     /// Reset BGP sessions; the same as `tandem clear bgp`.
     #[command(after_help = "Examples:\n  tandem request routing clear-bgp 203.0.113.10")]
     ClearBgp(ClearBgpArgs),
+    /// Remove neighbor entries; the same as `tandem clear arp`.
+    #[command(after_help = "Examples:\n  tandem request routing clear-arp --interface wan")]
+    ClearArp(super::ClearArpArgs),
 }
 
 /// `tandem clear bgp`.

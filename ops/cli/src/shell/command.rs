@@ -14,6 +14,7 @@ use crate::args::{
     ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions, ShowCommand,
 };
 use crate::configure::{Committed, configure};
+use crate::diagnostics::{Output, diagnose};
 use crate::flows::{delete_sessions, trace};
 use crate::request::request;
 use crate::show::show_each;
@@ -42,6 +43,8 @@ pub(super) enum Verb {
     /// Reset counters or protocol state.
     #[command(subcommand)]
     Clear(Clear),
+    #[command(flatten)]
+    Diagnostic(crate::args::DiagnosticCommand),
     /// Enter configuration mode, or set one value: config authority tenant guest.
     #[command(alias = "configure")]
     Config(Words),
@@ -215,6 +218,7 @@ impl Shell {
                 .map(|(page, exit)| Committed { exit, page })?),
             Verb::Request(command) => Ok(request(&command).await?.into()),
             Verb::Clear(Clear::Request(command)) => Ok(request(&command.into()).await?.into()),
+            Verb::Diagnostic(command) => Ok(diagnose(&command, Output::Page).await?),
             Verb::Config(_) => {
                 self.enter(config::edit::Path::default(), &line.words, 1)
                     .await

@@ -116,6 +116,12 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     get("/dhcp", "ShowDhcp"),
     get("/multicast", "ShowMulticast"),
     get("/neighbors", "ShowNeighbors"),
+    post("/neighbors/clear", "ClearNeighbors"),
+    post("/capture", "StartCapture"),
+    post("/capture/read", "ReadCapture"),
+    post("/ping", "Ping"),
+    post("/service-ping", "ServicePing"),
+    post("/traceroute", "Traceroute"),
     get("/peers", "ShowPeers"),
     get("/service-paths", "ShowServicePaths"),
     get("/routing", "ShowRouting"),
@@ -135,6 +141,7 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     get("/system/drops/recent", "ShowRecentDrops"),
     get("/system/platform", "ShowPlatform"),
     get("/system/processors", "ShowProcessors"),
+    post("/system/support-bundle", "CreateSupportBundle"),
     get("/system/version", "ShowVersion"),
 ];
 

@@ -2,6 +2,7 @@
 
 pub mod arp;
 pub mod bfd;
+pub mod capture;
 pub mod dhcp;
 pub mod extensions;
 pub mod fabric;

@@ -6,6 +6,7 @@ mod echo;
 mod fragments;
 mod icmp_error;
 mod ndp;
+mod ping;
 mod remake;
 mod router_advertisement;
 mod tcp;
@@ -31,6 +32,7 @@ pub(crate) use ndp::duplicate_probe;
 pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };
+pub use ping::{PingOptions, ping};
 pub use remake::{Remade, Segment, remake};
 pub use router_advertisement::{PrefixInformation, RouterAdvertisement, router_advertisement};
 pub(crate) use tcp::tcp_request;

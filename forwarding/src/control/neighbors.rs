@@ -1,0 +1,35 @@
+//! Removes entries from the neighbour cache.
+
+use std::net::IpAddr;
+
+use tokio::sync::oneshot;
+use types::Giid;
+
+use crate::control::context::Context;
+use crate::model::error::Stopped;
+use crate::worker::neighbor_actor::Message;
+
+/// Changes the neighbour cache.
+#[derive(Clone, Copy)]
+pub struct NeighborsHandle<'a>(pub(super) &'a Context);
+
+impl NeighborsHandle<'_> {
+    /// Removes the matching entries, and returns their number. The next packet resolves its neighbour again.
+    pub async fn clear(
+        self,
+        interface: Option<Giid>,
+        ip: Option<IpAddr>,
+    ) -> Result<usize, Stopped> {
+        let (reply, cleared) = oneshot::channel();
+        self.0
+            .neighbors
+            .send(Message::Clear {
+                interface,
+                ip,
+                reply,
+            })
+            .await
+            .map_err(|_| Stopped)?;
+        cleared.await.map_err(|_| Stopped)
+    }
+}

@@ -1,0 +1,296 @@
+//! Sends the echo requests of ping, service-ping and traceroute.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use types::{Endpoint, FlowKey, Giid, Hop, MacAddr, Name, Protocol};
+use wire::Frame;
+use wire::build::{self, PingOptions};
+
+use crate::control::context::Context;
+use crate::diagnostics::echo::{EchoResponse, PING_ID};
+use crate::io::port::Offload;
+use crate::model::plan::{Interface, OwnRole};
+use crate::neighbors::table::NeighborKey;
+use crate::state::env::Env;
+use crate::state::outbox::Stage;
+use crate::state::steering::ShardIndex;
+use crate::worker::neighbor_actor::Message;
+
+const NEIGHBOR_POLL: Duration = Duration::from_millis(5);
+
+/// Why an echo request cannot be sent.
+#[derive(Debug, thiserror::Error)]
+pub enum PingError {
+    /// No route or gateway fits.
+    #[error("no route to {0}; see 'tandem show fib', or name an egress interface and a gateway")]
+    NoRoute(IpAddr),
+    /// The destination or gateway is not another host.
+    #[error("{0} is an address of this router or a broadcast address")]
+    NotAHost(IpAddr),
+    /// A link-local address needs its link.
+    #[error("{0} is link-local: name the egress interface")]
+    NoScope(IpAddr),
+    /// The egress interface has no usable address.
+    #[error(
+        "this node has no usable address of that family on {0}; a standby needs a utility-ip-address"
+    )]
+    NoSource(Name),
+    /// Replies to the chosen source would not reach this node.
+    #[error("the source {0} is not an active address of this node")]
+    ForeignSource(IpAddr),
+    /// The request must not be fragmented.
+    #[error("the packet exceeds the MTU of {0} bytes and cannot be fragmented; reduce its size")]
+    TooBig(u16),
+    /// The table of pending requests is full.
+    #[error("too many echo requests are pending; retry later")]
+    Busy,
+}
+
+/// Where echo requests start.
+#[derive(Clone, Copy, Debug)]
+pub enum EchoOrigin {
+    /// The router sends them to this next hop.
+    Router(Hop),
+    /// They enter the pipeline as if a host had sent them on this interface.
+    Host(Giid),
+}
+
+/// The addresses and origin of echo requests.
+#[derive(Clone, Copy, Debug)]
+pub struct EchoPath {
+    /// Of the destination's family.
+    pub source: IpAddr,
+    /// A unicast address.
+    pub destination: IpAddr,
+    /// Where they start.
+    pub origin: EchoOrigin,
+}
+
+/// The result of one echo request.
+#[derive(Clone, Copy, Debug)]
+pub enum EchoOutcome {
+    /// A response, and its round-trip time.
+    Response(EchoResponse, Duration),
+    /// No response came in time.
+    Timeout,
+    /// The next hop did not answer ARP or Neighbor Discovery.
+    NeighborUnreachable,
+}
+
+/// Sends echo requests.
+#[derive(Clone, Copy)]
+pub struct PingHandle<'a>(pub(super) &'a Context);
+
+impl PingHandle<'_> {
+    /// The ICMP identifier of all requests.
+    pub const ID: u16 = PING_ID;
+
+    /// The source address and next hop for the router's own requests, as far as the caller has not chosen them.
+    pub fn route(
+        self,
+        destination: IpAddr,
+        source: Option<IpAddr>,
+        (egress, gateway): (Option<Giid>, Option<IpAddr>),
+    ) -> Result<(IpAddr, Hop), PingError> {
+        let (env, target) = (self.env(), gateway.unwrap_or(destination));
+        let topology = &env.topology;
+        let usable = |address| {
+            let own = topology.own(address)?;
+            (own.role == OwnRole::Local || env.part(topology.interface(own.port)?).has_role())
+                .then_some(own)
+        };
+        if let Some(address) = [destination, target]
+            .into_iter()
+            .find(|it| usable(*it).is_some() || topology.is_broadcast(*it))
+        {
+            return Err(PingError::NotAHost(address));
+        }
+        let hop = if is_link_local(target) {
+            Hop {
+                interface: egress.ok_or(PingError::NoScope(target))?,
+                neighbor: target,
+            }
+        } else {
+            next_hop(&env, target, egress)
+                .filter(|it| {
+                    !it.is_closed() && gateway.is_none_or(|gateway| it.neighbor == gateway)
+                })
+                .ok_or(PingError::NoRoute(target))?
+        };
+        if let Some(source) = source {
+            return usable(source)
+                .map(|_| (source, hop))
+                .ok_or(PingError::ForeignSource(source));
+        }
+        let interface = topology
+            .by_giid(hop.interface)
+            .ok_or(PingError::NoRoute(target))?;
+        let address = interface.source_for(if is_link_local(hop.neighbor) {
+            destination
+        } else {
+            hop.neighbor
+        });
+        let is_active = !interface.plan.shared || env.part(interface).has_role();
+        let source = address.and_then(|it| if is_active { Some(it.ip) } else { it.utility });
+        Ok((
+            source.ok_or_else(|| PingError::NoSource(interface.plan.name.clone()))?,
+            hop,
+        ))
+    }
+
+    /// Sends one request. `timeout` includes the resolution of the next hop. Cancel safe.
+    pub async fn echo(
+        self,
+        path: EchoPath,
+        options: PingOptions,
+        timeout: Duration,
+    ) -> Result<EchoOutcome, PingError> {
+        let (clock, topology) = (
+            self.0.factory.clock,
+            Arc::clone(&self.0.live.load().topology),
+        );
+        let deadline = clock.now() + timeout;
+        let (EchoOrigin::Router(Hop { interface, .. }) | EchoOrigin::Host(interface)) = path.origin;
+        let interface = topology
+            .by_giid(interface)
+            .ok_or(PingError::NoRoute(path.destination))?;
+        let (stage, from, to) = match path.origin {
+            EchoOrigin::Host(_) => (
+                Stage::Arrived,
+                interface.mac,
+                interface.forwarding_mac(path.destination),
+            ),
+            EchoOrigin::Router(hop) => {
+                let Ok(mac) = tokio::time::timeout(timeout, self.resolve(hop)).await else {
+                    return Ok(EchoOutcome::NeighborUnreachable);
+                };
+                let role = topology
+                    .own(path.source)
+                    .map_or(OwnRole::Local, |it| it.role);
+                (
+                    Stage::Verbatim,
+                    self.env()
+                        .source_mac(interface, interface.mac_for(role, path.source)),
+                    mac,
+                )
+            }
+        };
+        let (sequence, response) = self
+            .0
+            .shared
+            .echoes
+            .lock()
+            .add(path.source, path.destination)
+            .ok_or(PingError::Busy)?;
+        let mut frame = Vec::new();
+        build::ping(
+            &mut frame,
+            (from, path.source),
+            (to, path.destination),
+            (PING_ID, sequence),
+            options,
+        )
+        .ok_or(PingError::ForeignSource(path.source))?;
+        let sent_at = clock.now();
+        self.send(interface, stage, &frame)
+            .ok_or(PingError::TooBig(interface.plan.mtu))?;
+        Ok(
+            match tokio::time::timeout(clock.until(deadline), response).await {
+                Ok(Ok(response)) => {
+                    EchoOutcome::Response(response, response.at.saturating_since(sent_at))
+                }
+                Ok(Err(_)) | Err(_) => EchoOutcome::Timeout,
+            },
+        )
+    }
+
+    /// Returns the number of fragments.
+    fn send(self, interface: &Interface, stage: Stage, frame: &[u8]) -> Option<usize> {
+        let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
+            return None;
+        };
+        let inject = |piece: &[u8]| {
+            self.0.inject(
+                (interface.plan.giid, stage),
+                (piece, Offload::None),
+                self.0.factory.clock.now(),
+            );
+        };
+        build::fragments(&mut Vec::new(), frame, &ip, interface.plan.mtu, inject).ok()
+    }
+
+    async fn resolve(
+        self,
+        Hop {
+            interface,
+            neighbor: ip,
+        }: Hop,
+    ) -> MacAddr {
+        let mut is_requested = false;
+        loop {
+            if let Some(known) = self
+                .0
+                .shared
+                .neighbors
+                .load()
+                .get(&NeighborKey { interface, ip })
+            {
+                return known.use_mac();
+            }
+            is_requested = is_requested
+                || self
+                    .0
+                    .neighbors
+                    .offer(Message::Event(neighbor::Event::Needed { interface, ip }))
+                    .is_ok();
+            tokio::time::sleep(NEIGHBOR_POLL).await;
+        }
+    }
+
+    /// What a worker would see now.
+    fn env(self) -> Env {
+        let (shared, clock) = (&self.0.shared, self.0.factory.clock);
+        Env {
+            index: ShardIndex(0),
+            shared: Arc::clone(shared),
+            topology: Arc::clone(&self.0.live.load().topology),
+            neighbors: shared.neighbors.load_full(),
+            routing: shared.routing.load_full(),
+            peers: shared.peers.load_full(),
+            counters: Arc::default(),
+            recorded: **shared.recorded.load(),
+            parts: self.0.gates.parts(),
+            generation: None,
+            now: clock.now(),
+            unix_ms: clock.unix_millis(),
+        }
+    }
+}
+
+/// Routes as for other local services. On a chosen `egress`, its gateway serves where it has no route.
+fn next_hop(env: &Env, target: IpAddr, egress: Option<Giid>) -> Option<Hop> {
+    let protocol = if target.is_ipv4() {
+        Protocol::ICMP
+    } else {
+        Protocol::ICMPV6
+    };
+    // The source depends on the result, so the target stands in for it.
+    let key = FlowKey {
+        src: Endpoint::new(target, 0),
+        dst: Endpoint::new(target, 0),
+        protocol,
+    };
+    match egress {
+        Some(giid) => env
+            .reply_hop(env.topology.by_giid(giid)?, &key)
+            .ok()
+            .filter(|it| it.interface == giid),
+        None => env.route_from_service(&key),
+    }
+}
+
+const fn is_link_local(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local())
+}

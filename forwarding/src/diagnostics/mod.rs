@@ -1,0 +1,5 @@
+//! The state of packet captures and of the operator's echo requests.
+
+pub(crate) mod capture_file;
+pub(crate) mod echo;
+pub(crate) mod tap;

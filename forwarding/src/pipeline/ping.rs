@@ -1,0 +1,63 @@
+//! Takes the responses to ping, service-ping and traceroute out of the pipeline.
+
+use types::FlowKey;
+use wire::Payload;
+
+use super::{Packet, flow_of};
+use crate::diagnostics::echo::{EchoResponse, PING_ID};
+use crate::state::env::Env;
+
+/// Whether `key` may be the reply flow of an operator's echo request.
+pub(super) fn is_ping_reply(key: &FlowKey) -> bool {
+    key.dst.port == PING_ID && key.protocol.is_icmp()
+}
+
+impl Env {
+    /// Consumes a response that is addressed to the router.
+    #[inline]
+    pub(super) fn take_local_ping_response(&self, packet: &Packet<'_>) -> bool {
+        matches!(
+            packet.ip.payload,
+            Payload::Echo {
+                request: false,
+                id: PING_ID
+            } | Payload::IcmpError(_)
+        ) && self.topology.own(packet.ip.dst).is_some()
+            && self.take_ping_response(packet, &flow_of(&packet.ip), 0)
+    }
+
+    /// Consumes a response of the flow `reply`. In an SVR packet, the ICMP message follows `offset` bytes of metadata.
+    pub(super) fn take_ping_response(
+        &self,
+        packet: &Packet<'_>,
+        reply: &FlowKey,
+        offset: usize,
+    ) -> bool {
+        let ip = &packet.ip;
+        if !is_ping_reply(reply) || ip.is_later_fragment() {
+            return false;
+        }
+        let (from, error, message) = if let Payload::IcmpError(error) = ip.payload {
+            (
+                ip.src,
+                Some(error.kind),
+                packet.frame.get(error.embedded.layout.l4..),
+            )
+        } else {
+            (reply.src.ip, None, ip.split(packet.frame).1.get(offset..))
+        };
+        let Some(&[.., high, low]) = message.and_then(<[u8]>::first_chunk::<8>) else {
+            return false;
+        };
+        let response = EchoResponse {
+            from,
+            ttl: ip.ttl,
+            error,
+            at: self.now,
+        };
+        self.shared
+            .echoes
+            .lock()
+            .answer(reply, u16::from_be_bytes([high, low]), response)
+    }
+}

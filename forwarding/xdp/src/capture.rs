@@ -1,0 +1,141 @@
+//! Controls packet capture in the programs, and reads their ring buffer.
+
+use std::os::fd::{AsFd, OwnedFd};
+
+use aya::Ebpf;
+use aya::maps::{Array, Map, MapData, RingBuf};
+
+use crate::{DevicePlace, LoadError};
+
+const RING_BYTES: usize = 4 << 20;
+const FILTER_LENGTH: usize = 512;
+const ANY_INTERFACE: u32 = u32::MAX;
+const SAMPLE_OUTBOUND: u32 = 1;
+const SAMPLE_TC: u32 = 2;
+const SAMPLE_UNFILTERED: u32 = 4;
+
+/// `struct capture`: the snap length and interface, then the instructions.
+type Settings = [[u8; 8]; 1 + FILTER_LENGTH];
+
+/// The programs' capture facility. Only one may exist at a time; dropping it ends the capture.
+pub struct Capture {
+    settings: Array<MapData, Settings>,
+    lost: Array<MapData, u64>,
+    samples: RingBuf<MapData>,
+}
+
+/// A frame that the fast path has forwarded.
+#[derive(Debug)]
+pub struct Sample<'a> {
+    /// When, by [`crate::monotonic`].
+    pub time_ns: u64,
+    /// The [`DevicePlace::slot`] of its interface.
+    pub slot: u16,
+    /// It was captured after rewriting.
+    pub is_outbound: bool,
+    /// TC forwarded it, not XDP.
+    pub is_tc: bool,
+    /// The filter reads deeper than the programs do, so the caller must apply it.
+    pub is_unfiltered: bool,
+    /// Its original length.
+    pub length: usize,
+    /// The captured bytes, without a VLAN tag.
+    pub frame: &'a [u8],
+}
+
+impl Capture {
+    pub(crate) fn open(ebpf: &Ebpf) -> Result<Self, LoadError> {
+        let map = |name| -> Result<Map, LoadError> {
+            let Some(Map::Array(data) | Map::RingBuf(data)) = ebpf.map(name) else {
+                return Err(LoadError::Incomplete(name));
+            };
+            let fd: OwnedFd = data
+                .fd()
+                .as_fd()
+                .try_clone_to_owned()
+                .map_err(LoadError::Share)?;
+            Ok(Map::from_map_data(MapData::from_fd(fd)?)?)
+        };
+        let mut capture = Self {
+            settings: map("capture")?.try_into()?,
+            lost: map("samples_lost")?.try_into()?,
+            samples: map("samples")?.try_into()?,
+        };
+        // The previous capture may have left some.
+        while capture.samples.next().is_some() {}
+        capture.lost.set(0, 0, 0)?;
+        Ok(capture)
+    }
+
+    /// Captures the frames that a validated classic BPF `filter` accepts, on one interface or all.
+    pub fn start(
+        &mut self,
+        filter: &[[u8; 8]],
+        interface: Option<DevicePlace>,
+        snap_length: u32,
+    ) -> Result<(), LoadError> {
+        let mut settings: Settings = [[0; 8]; _];
+        let room = settings.get_mut(1..=filter.len());
+        room.ok_or(LoadError::Full(512, "filter instructions"))?
+            .copy_from_slice(filter);
+        let [e, f, g, h] = interface
+            .map_or(ANY_INTERFACE, |it| it.slot.into())
+            .to_ne_bytes();
+        // An update is not atomic, so the filter is in place before the snap length enables it.
+        for [a, b, c, d] in [[0; 4], snap_length.to_ne_bytes()] {
+            settings[0] = [a, b, c, d, e, f, g, h];
+            self.settings.set(0, settings, 0)?;
+        }
+        Ok(())
+    }
+
+    /// Stops capturing. Buffered frames stay readable.
+    pub fn stop(&mut self) {
+        let _cannot_fail_on_an_array = self.start(&[], None, 0);
+    }
+
+    /// Passes the buffered frames to `each`, at most one buffer's worth.
+    pub fn read(&mut self, mut each: impl FnMut(Sample<'_>)) {
+        let mut bytes = 0;
+        while bytes < RING_BYTES
+            && let Some(item) = self.samples.next()
+        {
+            bytes += item.len();
+            if let Some(sample) = Sample::parse(&item) {
+                each(sample);
+            }
+        }
+    }
+
+    /// The frames that found the ring buffer full.
+    pub fn lost(&self) -> u64 {
+        self.lost.get(&0, 0).unwrap_or_default()
+    }
+}
+
+impl Drop for Capture {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+impl<'a> Sample<'a> {
+    fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (time, rest) = bytes.split_first_chunk::<8>()?;
+        let (words, frame) = rest.split_at_checked(16)?;
+        let [length, captured, slot, flags] = words
+            .as_chunks::<4>()
+            .0
+            .first_chunk::<4>()?
+            .map(u32::from_ne_bytes);
+        Some(Self {
+            time_ns: u64::from_ne_bytes(*time),
+            slot: slot.try_into().ok()?,
+            is_outbound: flags & SAMPLE_OUTBOUND != 0,
+            is_tc: flags & SAMPLE_TC != 0,
+            is_unfiltered: flags & SAMPLE_UNFILTERED != 0,
+            length: length as usize,
+            frame: frame.get(..captured as usize)?,
+        })
+    }
+}

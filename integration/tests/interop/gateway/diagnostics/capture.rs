@@ -1,0 +1,230 @@
+//! `tandem capture`, read by tshark and compared with tcpdump's own filtering.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::process::{Child, ChildStderr, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use integration::reply::word;
+use integration::sockets::{there_and_back, udp};
+use integration::{Files, Pair};
+use lab::cluster::Member;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::{DENY, expect};
+use crate::TANDEM;
+use crate::gateway::{run, with_fast_path};
+
+/// Each selects a part of the test traffic. The last reads deeper than the fast path does.
+const FILTERS: [&str; 4] = [
+    "udp and src net 192.0.2.0/24 and portrange 1024-65535 and greater 400",
+    "udp and (len * 3 + ip[8]) % 7 > (udp[4:2] >> 2) & 3",
+    "udp and (((len << 1) ^ ip[8]) | 1) / 5 - ip[9] >= 200",
+    "udp[300] != udp[301]",
+];
+
+/// `tandem capture`, with its standard output in a file.
+struct Running {
+    child: Child,
+    errors: BufReader<ChildStderr>,
+    file: PathBuf,
+}
+
+impl Running {
+    fn start(pair: &Pair, side: Side, name: &str, arguments: &str) -> Result<Self> {
+        let file = pair.directory().join(name);
+        let mut command = pair.client(&["capture", "--socket"]);
+        command.arg(pair.socket(side)).args(arguments.split(' '));
+        let mut child = command
+            .stdout(File::create(&file)?)
+            .stderr(Stdio::piped())
+            .spawn()?;
+        let mut errors = BufReader::new(child.stderr.take().context("no standard error")?);
+        let mut line = String::new();
+        errors.read_line(&mut line)?;
+        ensure!(line.starts_with("Capturing"), "{arguments}: {line}");
+        Ok(Self {
+            child,
+            errors,
+            file,
+        })
+    }
+
+    fn interrupt(self) -> Result<Self> {
+        kill(Pid::from_raw(self.child.id().try_into()?), Signal::SIGINT)?;
+        Ok(self)
+    }
+
+    /// Waits for the end, and returns the file's path.
+    fn ends_with(mut self, summary: &str) -> Result<String> {
+        let mut text = String::new();
+        self.errors.read_to_string(&mut text)?;
+        ensure!(
+            self.child.wait()?.success() && text.contains(summary),
+            "expected '{summary}' in {text}"
+        );
+        Ok(self.file.display().to_string())
+    }
+}
+
+/// Interface, direction, source, destination and comment of each packet.
+fn decode(pair: &Pair, file: &str) -> Result<Vec<String>> {
+    let fields = "-e frame.interface_name -e frame.packet_flags_direction -e ip.src -e ip.dst -e frame.comment";
+    let text = run(
+        &pair.network.client,
+        &format!("tshark -n -r {file} -T fields {fields}"),
+    )?;
+    let text = text
+        .replace('\t', " ")
+        .replace("0x00000001", "in")
+        .replace("0x00000002", "out")
+        .replace("0x00000000", "-");
+    Ok(text.lines().map(|it| it.trim_end().to_owned()).collect())
+}
+
+pub(super) fn tshark_reads_every_packet_of_a_tc_flow(sandbox: &Sandbox) -> Result<()> {
+    offloaded_flow(sandbox, "tc")
+}
+
+pub(super) fn tshark_reads_every_packet_of_an_xdp_flow(sandbox: &Sandbox) -> Result<()> {
+    offloaded_flow(sandbox, "xdp")
+}
+
+fn offloaded_flow(sandbox: &Sandbox, level: &str) -> Result<()> {
+    let edit = |name: &str, text: &str| with_fast_path(level, name, text);
+    let mut pair = Pair::prepare(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    pair.network.take_redirected()?;
+    Member::ALL.into_iter().try_for_each(|it| pair.start(it))?;
+    let active = pair.ready()?;
+    let client = udp(&pair.network.client, CLIENT.into())?;
+    let server = udp(&pair.network.server, SERVER.into())?;
+    let exchange = || {
+        (0..50).try_for_each(|it| {
+            there_and_back(&client, &server, 20 + it * 23, WAN_ADDRESS.into()).map(drop)
+        })
+    };
+    exchange()?;
+
+    let capture = Running::start(&pair, active, "all", "udp")?;
+    exchange()?;
+    let all = capture
+        .interrupt()?
+        .ends_with("200 packets captured, 0 lost; ended by request")?;
+    // A lab in a user namespace cannot load BPF programs.
+    let interfaces = pair.list(active, "interfaces", "interfaces")?;
+    let is_unprivileged = interfaces
+        .iter()
+        .any(|it| word(it, "fast_path_missing").contains("not permitted"));
+    let note = if is_unprivileged {
+        String::new()
+    } else {
+        format!(" fast path: {level}")
+    };
+    let round = [
+        format!("lan in {CLIENT} {SERVER}{note}"),
+        format!("wan out {WAN_ADDRESS} {SERVER}{note}"),
+        format!("wan in {SERVER} {WAN_ADDRESS}{note}"),
+        format!("lan out {SERVER} {CLIENT}{note}"),
+    ];
+    let packets = decode(&pair, &all)?;
+    ensure!(
+        packets.iter().eq(round.iter().cycle().take(200)),
+        "{packets:#?}"
+    );
+
+    // Through standard input, because AppArmor limits the files that tcpdump opens.
+    let dump = |file: &str, filter: &str| -> Result<String> {
+        let output = std::process::Command::new("tcpdump")
+            .args(["-ntqer", "-", filter])
+            .stdin(File::open(file)?)
+            .output()?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(String::from_utf8(output.stdout)?)
+    };
+    let wan = format!("host {WAN_ADDRESS}");
+    for (arguments, filter) in FILTERS
+        .map(|it| (it, it))
+        .into_iter()
+        .chain([("-i wan udp", wan.as_str())])
+    {
+        let capture = Running::start(&pair, active, "part", &format!("-s 64 {arguments}"))?;
+        exchange()?;
+        let part = capture.interrupt()?.ends_with(" 0 lost")?;
+        let (found, expected) = (dump(&part, "")?, dump(&all, filter)?);
+        ensure!(
+            found == expected && (1..200).contains(&found.lines().count()),
+            "{filter}:\n{found}\nexpected:\n{expected}"
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    pair.configure(active, &DENY)?;
+    pair.both_run_the_same()?;
+    let client = udp(&pair.network.client, CLIENT.into())?;
+    let send = |host: u8| client.send_to(&[0; 500], (IpAddr::from([203, 0, 113, host]), 9));
+
+    let relayed = format!("--node {} -c 3 udp", active.name());
+    let capture = Running::start(&pair, active.other(), "drops", &relayed)?;
+    expect(&pair, active, "capture", 1, &["another capture"])?;
+    send(66)?;
+    send(99)?;
+    let packets = decode(&pair, &capture.ends_with("ended by count")?)?;
+    for expected in [
+        format!("lan in {CLIENT} 203.0.113.66 dropped: access-denied"),
+        format!("{CLIENT} 203.0.113.99 dropped: neighbor-unreachable"),
+    ] {
+        ensure!(
+            packets.iter().any(|it| it.ends_with(&expected)),
+            "{packets:#?}"
+        );
+    }
+
+    let capture = Running::start(&pair, active, "small", "--dropped --max-bytes 2400 udp")?;
+    for host in [10, 66].repeat(5) {
+        send(host)?;
+    }
+    let file = capture.ends_with("3 packets captured, 0 lost; ended by size")?;
+    ensure!(std::fs::metadata(&file)?.len() <= 2400);
+    ensure!(
+        decode(&pair, &file)?
+            .iter()
+            .all(|it| it.ends_with("access-denied"))
+    );
+
+    for (line, error) in [
+        ("capture udp and and", "invalid filter"),
+        ("capture vlan 7", "untagged"),
+        ("capture inbound", "not supported"),
+        ("capture -i dmz", "no network-interface 'dmz'"),
+        ("capture -c 0", "must be from 1"),
+        (format!("capture -w {file}/below").as_str(), "cannot write"),
+    ] {
+        expect(&pair, active, line, 1, &[error])?;
+    }
+    pair.tell(
+        active,
+        &[
+            "shell",
+            &format!("capture duration 1 write {file} tcp port 7"),
+        ],
+    )?
+    .did("0 packets captured, 0 lost; ended by duration")?;
+    ensure!(decode(&pair, &file)?.is_empty());
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! Runs traceroute. Hops overlap in time, so that silent routers cost one timeout in total.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::try_join_all;
+use futures::stream::FuturesOrdered;
+use ops::ApiError;
+use proto::ops::{EchoResult, TracerouteHop, TracerouteReply, TracerouteRequest};
+use wire::build::PingOptions;
+
+use super::arguments::number;
+use super::ping::{echo, route, timeout};
+use crate::status::NodeView;
+
+const PROBES_PER_HOP: usize = 3;
+const HOP_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) async fn run(
+    view: &NodeView,
+    request: TracerouteRequest,
+) -> Result<TracerouteReply, ApiError> {
+    let max_hops: u8 = number("the hop limit", request.max_hops, 30, 1..=64)?;
+    let timeout = timeout(request.timeout_ms, 3000)?;
+    let (path, next) = route(
+        view,
+        &request.destination,
+        [request.source, request.interface, request.gateway],
+    )?;
+    let has_ended = &AtomicBool::new(false);
+    let probe = |ttl: u8| async move {
+        tokio::time::sleep(HOP_INTERVAL * u32::from(ttl - 1)).await;
+        let options = PingOptions {
+            ttl,
+            size: 32,
+            dont_fragment: false,
+        };
+        let count = if has_ended.load(Relaxed) {
+            0
+        } else {
+            PROBES_PER_HOP
+        };
+        let probes = try_join_all((0..count).map(|_| echo(view, path, options, timeout))).await?;
+        has_ended.fetch_or(probes.iter().any(ends_path), Relaxed);
+        Ok::<_, ApiError>(TracerouteHop {
+            ttl: ttl.into(),
+            probes,
+        })
+    };
+    let mut pending: FuturesOrdered<_> = (1..=max_hops).map(probe).collect();
+    let mut hops: Vec<TracerouteHop> = Vec::new();
+    while let Some(hop) = pending.next().await.transpose()? {
+        let is_last = hop.probes.iter().any(ends_path);
+        hops.push(hop);
+        if is_last {
+            break;
+        }
+    }
+    Ok(TracerouteReply {
+        source: path.source.to_string(),
+        destination: path.destination.to_string(),
+        interface: view.interface_name(next.interface),
+        next_hop: next.neighbor.to_string(),
+        reached: hops
+            .iter()
+            .flat_map(|it| &it.probes)
+            .any(|it| it.outcome == "reply"),
+        hops,
+        ..TracerouteReply::default()
+    })
+}
+
+fn ends_path(probe: &EchoResult) -> bool {
+    !matches!(probe.outcome.as_str(), "timeout" | "time-exceeded")
+}

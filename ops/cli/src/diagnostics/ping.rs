@@ -1,0 +1,124 @@
+//! `tandem ping`, `service-ping` and `traceroute`.
+
+use std::time::Duration;
+
+use proto::ops::{PingReply, PingRequest, ServicePingRequest, TracerouteRequest};
+
+use super::Output;
+use crate::args::{EchoArgs, PathArgs, ServicePingArgs, TracerouteArgs};
+use crate::client::Client;
+use crate::configure::Committed;
+use crate::failure::{EXIT_COMMAND, Failure};
+use crate::show::{Page, print};
+use crate::view::{ping_heading, ping_lines, ping_summary};
+
+/// A long ping is split into calls of about this time, so that it prints while it runs.
+const CALL_MS: u32 = 4000;
+
+#[derive(Clone, Copy)]
+pub(super) enum Sender<'a> {
+    Router(&'a PathArgs),
+    Host(&'a ServicePingArgs),
+}
+
+pub(super) async fn run(
+    client: &Client<'_>,
+    echo: &EchoArgs,
+    sender: Sender<'_>,
+    output: Output,
+) -> Result<Committed, Failure> {
+    let per_call = (CALL_MS / echo.interval.max(1)).clamp(1, 100);
+    let mut total = call(client, echo, sender, echo.count.min(per_call)).await?;
+    let mut text = ping_heading(&total) + &ping_lines(0, &total.probes);
+    let mut sent = per_call;
+    while sent < echo.count && !total.probes.is_empty() {
+        if output == Output::Stream && !echo.options.json {
+            print(&std::mem::take(&mut text).into())?;
+        }
+        tokio::time::sleep(Duration::from_millis(echo.interval.into())).await;
+        let reply = call(client, echo, sender, (echo.count - sent).min(per_call)).await?;
+        if reply.probes.is_empty() {
+            text += &ping_heading(&reply);
+            total.decision = reply.decision;
+            break;
+        }
+        text += &ping_lines(total.probes.len(), &reply.probes);
+        total.received += reply.received;
+        total.probes.extend(reply.probes);
+        sent += per_call;
+    }
+    let text = if echo.options.json {
+        serde_json::to_string(&total)? + "\n"
+    } else {
+        text + &ping_summary(&total)
+    };
+    Ok(Committed {
+        exit: if total.received > 0 { 0 } else { EXIT_COMMAND },
+        page: text.into(),
+    })
+}
+
+async fn call(
+    client: &Client<'_>,
+    echo: &EchoArgs,
+    sender: Sender<'_>,
+    count: u32,
+) -> Result<PingReply, Failure> {
+    let (destination, dont_fragment) = (echo.destination.clone(), echo.set_df_bit);
+    let [count, size, timeout_ms, interval_ms] =
+        [count, echo.size, echo.timeout, echo.interval].map(Some);
+    match sender {
+        Sender::Router(path) => {
+            let request = PingRequest {
+                destination,
+                count,
+                size,
+                timeout_ms,
+                interval_ms,
+                dont_fragment,
+                source: path.source_ip.clone(),
+                interface: path.egress_interface.clone(),
+                gateway: path.gateway_ip.clone(),
+            };
+            client
+                .diagnose(|mut node| async move { node.ping(request).await })
+                .await
+        }
+        Sender::Host(host) => {
+            let request = ServicePingRequest {
+                destination,
+                count,
+                size,
+                timeout_ms,
+                interval_ms,
+                dont_fragment,
+                source: host.source_ip.clone(),
+                tenant: host.tenant.clone(),
+            };
+            client
+                .diagnose(|mut node| async move { node.service_ping(request).await })
+                .await
+        }
+    }
+}
+
+pub(super) async fn traceroute(
+    client: &Client<'_>,
+    args: &TracerouteArgs,
+) -> Result<Committed, Failure> {
+    let request = TracerouteRequest {
+        destination: args.destination.clone(),
+        max_hops: Some(args.max_hops),
+        timeout_ms: Some(args.wait_time),
+        source: args.path.source_ip.clone(),
+        interface: args.path.egress_interface.clone(),
+        gateway: args.path.gateway_ip.clone(),
+    };
+    let reply = client
+        .diagnose(|mut node| async move { node.traceroute(request).await })
+        .await?;
+    Ok(Committed {
+        exit: if reply.reached { 0 } else { EXIT_COMMAND },
+        page: Page::of(&reply, args.options.json)?,
+    })
+}

@@ -1,0 +1,74 @@
+//! Builds the echo requests of ping and traceroute.
+
+use std::net::IpAddr;
+
+use types::{MacAddr, Protocol};
+
+use super::{Covers, Envelope};
+use crate::bytes::put16;
+use crate::checksum::Sum;
+use crate::{ethernet, icmp, ipv4};
+
+const IDENTIFICATION: usize = 4;
+const FLAGS: usize = 6;
+const DONT_FRAGMENT: u16 = 0x4000;
+
+/// The properties of an echo request that an operator chooses.
+#[derive(Clone, Copy, Debug)]
+pub struct PingOptions {
+    /// TTL or hop limit.
+    pub ttl: u8,
+    /// Payload bytes.
+    pub size: u16,
+    /// Sets the DF bit of IPv4.
+    pub dont_fragment: bool,
+}
+
+/// Like [`super::echo_request`], with `options`.
+pub fn ping(
+    out: &mut Vec<u8>,
+    (src_mac, src): (MacAddr, IpAddr),
+    (dst_mac, dst): (MacAddr, IpAddr),
+    (id, sequence): (u16, u16),
+    options: PingOptions,
+) -> Option<()> {
+    let (protocol, kind, covers) = match dst {
+        IpAddr::V4(_) => (Protocol::ICMP, icmp::v4::ECHO_REQUEST, Covers::Message),
+        IpAddr::V6(_) => (
+            Protocol::ICMPV6,
+            icmp::v6::ECHO_REQUEST,
+            Covers::PseudoHeader,
+        ),
+    };
+    let envelope = Envelope {
+        dst_mac,
+        src_mac,
+        src,
+        dst,
+        protocol,
+        tos: 0,
+        ttl: options.ttl,
+    };
+    envelope.write(options.size.checked_add(8)?, out)?;
+    if dst.is_ipv4() {
+        let header = out.get_mut(ethernet::HEADER_LEN..)?;
+        put16(header, IDENTIFICATION, sequence)?;
+        put16(
+            header,
+            FLAGS,
+            if options.dont_fragment {
+                DONT_FRAGMENT
+            } else {
+                0
+            },
+        )?;
+        put16(header, ipv4::at::CHECKSUM, 0)?;
+        let checksum = Sum::new().bytes(header).checksum();
+        put16(header, ipv4::at::CHECKSUM, checksum)?;
+    }
+    out.extend([kind, 0, 0, 0]);
+    out.extend(id.to_be_bytes());
+    out.extend(sequence.to_be_bytes());
+    out.extend((0..=u8::MAX).cycle().take(options.size.into()));
+    envelope.seal(icmp::CHECKSUM, covers, out)
+}

@@ -1,0 +1,209 @@
+//! Reads and runs the classic BPF programs that `tcpdump -ddd` prints.
+
+/// `SKF_AD_OFF`: Linux maps loads from this offset up to socket metadata.
+const ANCILLARY: u32 = 0xffff_f000;
+const MEMORY_WORDS: usize = 16;
+const RETURN: u16 = 6;
+
+/// A validated filter program. The default matches every frame.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Filter(Vec<Instruction>);
+
+/// Why a program was refused.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum FilterError {
+    /// The text is not a valid program.
+    #[error("the compiled filter is not a valid BPF program")]
+    Malformed,
+    /// It has more than [`Filter::MAX_LENGTH`] instructions.
+    #[error(
+        "the filter needs more than {} BPF instructions; simplify it",
+        Filter::MAX_LENGTH
+    )]
+    TooLong,
+    /// It has a loop or reads socket metadata.
+    #[error("filters with 'protochain', 'inbound', 'outbound' or 'ifindex' are not supported")]
+    Unsupported,
+}
+
+/// `struct sock_filter`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+struct Instruction {
+    code: u16,
+    jt: u8,
+    jf: u8,
+    k: u32,
+}
+
+impl Default for Filter {
+    fn default() -> Self {
+        Self(vec![Instruction {
+            code: RETURN,
+            jt: 0,
+            jf: 0,
+            k: 1,
+        }])
+    }
+}
+
+impl Filter {
+    /// The most instructions in a program.
+    pub const MAX_LENGTH: usize = 512;
+
+    /// Reads an instruction count, and then one instruction per line.
+    pub fn parse(text: &str) -> Result<Self, FilterError> {
+        let mut lines = text.lines();
+        let count: Option<usize> = lines.next().and_then(|it| it.parse().ok());
+        let program: Option<Vec<_>> = lines.map(Instruction::parse).collect();
+        let program = program
+            .filter(|it| !it.is_empty() && Some(it.len()) == count)
+            .ok_or(FilterError::Malformed)?;
+        if program.len() > Self::MAX_LENGTH {
+            return Err(FilterError::TooLong);
+        }
+        for (following, instruction) in program.iter().rev().enumerate() {
+            instruction.check(following)?;
+        }
+        Ok(Self(program))
+    }
+
+    /// The program as an array of `struct sock_filter`.
+    pub fn encode(&self) -> Vec<[u8; 8]> {
+        let encode = |it: &Instruction| {
+            let ([a, b], [c, d, e, f]) = (it.code.to_ne_bytes(), it.k.to_ne_bytes());
+            [a, b, it.jt, it.jf, c, d, e, f]
+        };
+        self.0.iter().map(encode).collect()
+    }
+
+    /// Whether the program accepts `frame`. A read past its end or a division by zero rejects it.
+    pub fn matches(&self, frame: &[u8]) -> bool {
+        self.run(frame).is_some_and(|length| length > 0)
+    }
+
+    fn run(&self, frame: &[u8]) -> Option<u32> {
+        let (mut a, mut x, mut memory, mut next) = (0, 0, [0; MEMORY_WORDS], 0);
+        loop {
+            let it = self.0.get(next)?;
+            let operand = if it.code & 8 == 0 { it.k } else { x };
+            next += 1;
+            // The classes LD, LDX, ST, STX, ALU, JMP, RET and MISC.
+            match it.code & 7 {
+                0 => a = it.load(frame, x, &memory)?,
+                1 => x = it.load(frame, x, &memory)?,
+                2 => *memory.get_mut(it.k as usize)? = a,
+                3 => *memory.get_mut(it.k as usize)? = x,
+                4 => a = it.compute(a, operand)?,
+                5 => next += it.jump(a, operand),
+                RETURN => return Some(if it.code == RETURN { it.k } else { a }),
+                _ if it.code & 0x80 == 0 => x = a,
+                _ => a = x,
+            }
+        }
+    }
+}
+
+impl Instruction {
+    fn parse(line: &str) -> Option<Self> {
+        let mut words = line.splitn(4, ' ');
+        Some(Self {
+            code: words.next()?.parse().ok()?,
+            jt: words.next()?.parse().ok()?,
+            jf: words.next()?.parse().ok()?,
+            k: words.next()?.parse().ok()?,
+        })
+    }
+
+    /// Execution must continue within the `following` instructions, so that every program ends.
+    fn check(self, following: usize) -> Result<(), FilterError> {
+        let skipped = match (self.code & 7, self.code >> 4) {
+            (RETURN, _) => return Ok(()),
+            (0, 2 | 3) | (5, 0) if self.k >= ANCILLARY => return Err(FilterError::Unsupported),
+            (5, 0) => self.k as usize,
+            (5, _) => usize::from(self.jt.max(self.jf)),
+            _ => 0,
+        };
+        (skipped < following)
+            .then_some(())
+            .ok_or(FilterError::Malformed)
+    }
+
+    fn load(self, frame: &[u8], x: u32, memory: &[u32]) -> Option<u32> {
+        let size = 4_usize >> ((self.code >> 3) & 3);
+        let read = |offset: u32| {
+            let bytes = frame.get(offset as usize..)?.get(..size)?;
+            Some(
+                bytes
+                    .iter()
+                    .fold(0_u32, |word, byte| (word << 8) | u32::from(*byte)),
+            )
+        };
+        // The modes IMM, ABS, IND, MEM, LEN and MSH.
+        match self.code >> 5 {
+            0 => Some(self.k),
+            1 => read(self.k),
+            2 => read(self.k.checked_add(x)?),
+            3 => memory.get(self.k as usize).copied(),
+            4 => frame.len().try_into().ok(),
+            5 => Some((read(self.k)? & 0xf) * 4),
+            _ => None,
+        }
+    }
+
+    fn compute(self, a: u32, b: u32) -> Option<u32> {
+        Some(match self.code >> 4 {
+            0 => a.wrapping_add(b),
+            1 => a.wrapping_sub(b),
+            2 => a.wrapping_mul(b),
+            3 => a.checked_div(b)?,
+            4 => a | b,
+            5 => a & b,
+            6 => a.unbounded_shl(b),
+            7 => a.unbounded_shr(b),
+            8 => a.wrapping_neg(),
+            9 => a.checked_rem(b)?,
+            10 => a ^ b,
+            _ => return None,
+        })
+    }
+
+    fn jump(self, a: u32, b: u32) -> usize {
+        let is_true = match self.code >> 4 {
+            0 => return self.k as usize,
+            1 => a == b,
+            2 => a > b,
+            3 => a >= b,
+            _ => a & b != 0,
+        };
+        usize::from(if is_true { self.jt } else { self.jf })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_past_the_end_rejects_the_frame() {
+        let arp = Filter::parse("4\n40 0 0 12\n21 0 1 2054\n6 0 0 262144\n6 0 0 0\n").unwrap();
+        let mut frame = [8; 14];
+        assert!(!arp.matches(&frame));
+        frame[13] = 6;
+        assert!(arp.matches(&frame));
+        assert!(!arp.matches(&frame[..13]));
+    }
+
+    #[test]
+    fn programs_that_might_not_end_are_refused() {
+        let long = format!("513\n{}", "6 0 0 0\n".repeat(513));
+        for (text, error) in [
+            ("0\n", FilterError::Malformed),
+            ("1\n0 0 0 1\n", FilterError::Malformed),
+            ("2\n21 0 1 0\n6 0 0 0\n", FilterError::Malformed),
+            ("2\n5 0 0 4294967295\n6 0 0 0\n", FilterError::Unsupported),
+            (long.as_str(), FilterError::TooLong),
+        ] {
+            assert_eq!(Filter::parse(text), Err(error), "{text}");
+        }
+    }
+}
