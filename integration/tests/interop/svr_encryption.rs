@@ -187,6 +187,11 @@ fn sessions_survive_a_failover_and_inactivity_based_recovery(sandbox: &Sandbox) 
 
 fn survive_failures(mut peers: Peers) -> Result<()> {
     let capture = capture_wan(&peers)?;
+    let ping = format!("service-ping {FILES} tenant lan interval 50ms timeout 10");
+    peers
+        .branch
+        .tell(peers.active, &["shell", &ping])?
+        .is(0, &["4 received"])?;
     let mut downloads = peers.downloads(20)?;
     let (mut near, mut far) = peers.connect(FILES.into())?;
     peers.branch.copied(21)?;

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use session::table::Hit;
 use svr::dialogue::{Event, Stamp};
-use types::{Direction, DropReason, FlowKey};
+use types::{Direction, DropReason, FlowKey, Hop};
 use wire::icmp::Cause;
 use wire::packet::parse;
 use wire::svr::PORT;
@@ -16,11 +16,11 @@ use wire::{Frame, Payload, build, ethernet, rewrite};
 
 use super::encapsulate::piece_size;
 use super::encrypt::clamp_mss;
-use super::send::Channel;
 use crate::io::port::Offload;
 use crate::neighbors::table::NeighborKey;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::egress::{EgressMode, Size, identification_offset, size};
+use crate::pipeline::ping::is_ping_reply;
 use crate::pipeline::session_lookup::segment;
 use crate::pipeline::{Outcome, Packet, Pipeline, mss};
 use crate::state::outbox::Outbox;
@@ -29,7 +29,8 @@ use crate::state::outbox::Outbox;
 struct Delivery<'p> {
     hit: Hit,
     path: &'p KnownPath,
-    by: Channel,
+    hop: Hop,
+    leaving: FlowKey,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -50,11 +51,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             interface: hop.interface,
             ip: hop.neighbor,
         };
-        if self.env.neighbors.get(&neighbor).is_none() {
+        // The source address of a service-ping need not exist.
+        if self.env.neighbors.get(&neighbor).is_none() && !is_ping_reply(&leaving) {
             return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting);
         }
-        let by = self.channel(hop, leaving).ok_or(DropReason::NoRoute)?;
-        let (delivery, (_, payload)) = (Delivery { hit, path, by }, packet.ip.split(packet.frame));
+        let delivery = Delivery {
+            hit,
+            path,
+            hop,
+            leaving,
+        };
+        let (_, payload) = packet.ip.split(packet.frame);
         let payload = payload.get(data).ok_or(DropReason::Malformed)?;
         let mut buffer = std::mem::take(&mut self.state.svr.inner);
         let mut last = None;
@@ -116,7 +123,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         to: &Delivery<'_>,
     ) -> Result<Outcome, DropReason> {
-        let (env, by) = (self.env, &to.by);
+        let env = self.env;
+        if env.take_ping_response(packet, &to.leaving, 0) {
+            return Ok(Outcome::Consumed);
+        }
+        let by = self
+            .channel(to.hop, to.leaving)
+            .ok_or(DropReason::NeighborPending)?;
         let egress = env
             .topology
             .interface(by.egress)
@@ -156,8 +169,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let source = self
             .env
             .topology
-            .interface(to.by.egress)?
-            .source_for(to.by.key.dst.ip)?
+            .by_giid(to.hop.interface)?
+            .source_for(to.leaving.dst.ip)?
             .ip;
         if !self.state.limiter.allows(self.env.now) {
             self.env.counters.drops.count(DropReason::IcmpRateLimited);
