@@ -180,7 +180,10 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Ok(())
             };
         }
-        let checked = shared.nat.lock().check_flow(&inside, external);
+        let checked = shared
+            .nat
+            .lock()
+            .check_flow(&inside, external, self.env.now);
         if checked == Err(DropReason::NatExhausted)
             && self
                 .state

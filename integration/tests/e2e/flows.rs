@@ -134,7 +134,8 @@ fn one_command_names_each_of_five_faults(sandbox: &Sandbox) -> Result<()> {
     pair.tell(active, &["shell", fix, &format!("{flow} candidate"), flow])?
         .is(0, &["leaves by wan", "access-denied"])?;
 
-    // Without a quorum the node gets no more port blocks, so a few thousand sessions use up its ports.
+    // The rest needs no quorum, and is faster without replication.
+    drop(client);
     pair.kill(Member::Node(active.other()))?;
     pair.kill(Member::Witness)?;
     exhaust_nat(&pair, active)?;
@@ -156,37 +157,48 @@ fn one_command_names_each_of_five_faults(sandbox: &Sandbox) -> Result<()> {
     prints(
         &pair,
         active,
-        "delete sessions --port 53",
+        "delete sessions --port 2000",
         6,
         &["did not confirm"],
     )?;
-    prints(
-        &pair,
-        active,
-        "trace 192.0.2.100:999 203.0.113.10:53 --protocol udp",
-        0,
-        &["leaves by wan"],
-    )
+    wait::until_true("the released port", || {
+        let trace = pair.trace(
+            active,
+            "192.0.2.100:999 203.0.113.10:53 --protocol udp",
+            None,
+        )?;
+        Ok(word(&trace, "verdict") == "forward")
+    })
 }
 
+/// Opens sessions to one destination until two batches in a row are refused. Later passes repeat lost packets.
 fn exhaust_nat(pair: &Pair, active: Side) -> Result<()> {
-    for first in (1_024..32_000).step_by(100) {
-        let send = |port: u16| {
-            UdpSocket::bind((CLIENT, port))?
-                .send_to(b"x", (SERVER, 53))
-                .map(drop)
-        };
+    const BATCH: u16 = 500;
+    let (batches, mut refused) = ((1_000..65_500).step_by(BATCH.into()), 0);
+    let send = |port: u16| UdpSocket::bind((CLIENT, port))?.send_to(b"x", (SERVER, 53));
+    let _sink = pair
+        .network
+        .server
+        .run(|| UdpSocket::bind((SERVER, 53)))??;
+    let mut before = 0;
+    for first in batches.cycle().take(400) {
         pair.network
             .client
-            .run(|| (first..first + 100).try_for_each(send))??;
-        wait::until_true("the queue to drain", || {
-            Ok(pair
-                .list(active, "processors", "processors")?
-                .iter()
-                .all(|it| number(it, "queue_depth") == 0))
+            .run(|| (first..first + BATCH).try_for_each(|port| send(port).map(drop)))??;
+        let sessions = wait::until("the queue to drain", || {
+            let processors = pair.list(active, "processors", "processors")?;
+            let sum = |name: &str| processors.iter().map(|it| number(it, name)).sum::<u64>();
+            Ok((sum("queue_depth") == 0).then(|| sum("sessions")))
         })?;
-        if pair.dropped(active, "nat-exhausted")? > 0 {
-            return Ok(());
+        if std::mem::replace(&mut before, sessions) == sessions && sessions > 55_000 {
+            let count = pair.dropped(active, "nat-exhausted")?;
+            // One shortage may end with the next port block.
+            if refused > 0 && count > refused {
+                return Ok(());
+            }
+            refused = count;
+        } else {
+            refused = 0;
         }
     }
     bail!("the ports did not run out: {}", pair.show(active, "drops")?)

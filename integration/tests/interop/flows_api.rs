@@ -76,7 +76,7 @@ fn each_route_needs_its_capability(sandbox: &Sandbox) -> Result<()> {
         );
     }
     wait::until("the audit record", || {
-        pair.tell(Side::A, &["show", "events", "audit"])?
+        pair.tell(Side::A, &["show", "events", "audit", "--json"])?
             .did("Trace ICMP 192.0.2.9")
             .map(Some)
     })

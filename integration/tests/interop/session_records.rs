@@ -21,7 +21,7 @@ use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
     case!(records_name_the_user_of_a_port_across_a_failover),
-    case!(dead_collectors_delay_nothing_and_losses_are_counted),
+    case!(dead_collectors_delay_nothing_and_losses_are_counted).slow(),
 ];
 
 const COLLECTORS: &str = "\
@@ -269,7 +269,7 @@ fn dead_collectors_delay_nothing_and_losses_are_counted(sandbox: &Sandbox) -> Re
             let is_expected = match word(collector, "name").as_str() {
                 "live" => sent == total && live.lock().len() as u64 == total,
                 "lines" | "messages" | "opentelemetry" => lost > 0,
-                _ => queued + lost > 0 || !word(collector, "error").is_empty(),
+                _ => queued + lost > 0,
             };
             ensure!(
                 is_expected && sent + queued + lost == total,

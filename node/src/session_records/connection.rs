@@ -90,7 +90,6 @@ impl Connection {
             return Ok(false);
         }
         self.written = 0;
-        self.is_working |= self.is_stream;
         let until = now
             + if self.is_stream {
                 2 * TCP_TIMEOUT

@@ -85,7 +85,9 @@ impl Flows for Api {
         order(&request)?;
         let request = request.into_inner();
         if request == DeleteSessionsRequest::default() {
-            let reason = "without a filter, this deletes every session; confirm it with --force (in the API: all)".to_owned();
+            let reason =
+                "without a filter, this deletes every session (the API confirms that with 'all')"
+                    .to_owned();
             return Err(error::status(&ApiError::NeedsForce { reason }));
         }
         let filter = SessionFilter::try_from(ShowSessionsRequest {

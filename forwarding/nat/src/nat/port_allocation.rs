@@ -59,7 +59,12 @@ impl Nat {
     }
 
     /// Whether [`Nat::map_flow`] would find a port. Allocates none.
-    pub fn check_flow(&mut self, key: &FlowKey, external: IpAddr) -> Result<(), DropReason> {
+    pub fn check_flow(
+        &mut self,
+        key: &FlowKey,
+        external: IpAddr,
+        now: Instant,
+    ) -> Result<(), DropReason> {
         let address = find(&mut self.addresses, external).ok_or(DropReason::NatNoAddress)?;
         let Some(kind) = SpaceKind::of(key.protocol) else {
             return address
@@ -67,6 +72,7 @@ impl Nat {
                 .then_some(())
                 .ok_or(DropReason::NatConflict);
         };
+        address.reclaim(kind, now, self.settings.linger, super::RECLAIM_IN_NEED);
         let space = address.space(kind);
         let has_port = space.free() > 0
             || space.has_sessions_of(key.src)

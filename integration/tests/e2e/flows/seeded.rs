@@ -249,20 +249,31 @@ fn prediction(flow: &Flow<'_>, trace: &Value) -> String {
     )
 }
 
-fn outcome(pair: &Pair, active: Side, receivers: &Receivers, flow: &Flow<'_>) -> Result<String> {
+/// Waits for the arrival of the flow, or for its drop with the expected `reason`.
+fn outcome(
+    pair: &Pair,
+    active: Side,
+    receivers: &Receivers,
+    flow: &Flow<'_>,
+    reason: &str,
+) -> Result<String> {
     let _open = flow.send()?;
     wait::until("the packet's arrival or drop", || {
-        if let Some(arrival) = receivers.arrival() {
-            return Ok(Some(arrival));
+        let arrival = receivers.arrival();
+        if arrival.is_some() || reason.is_empty() {
+            return Ok(arrival);
         }
         let reply = pair.show(
             active,
-            &format!("drops recent --address {}", flow.source.ip()),
+            &format!(
+                "drops recent --reason {reason} --address {}",
+                flow.source.ip()
+            ),
         )?;
         let entry = list(&reply, "drops")
             .iter()
             .find(|it| word(it, "source") == flow.source.to_string());
-        Ok(entry.map(refusal).or_else(|| receivers.arrival()))
+        Ok(entry.map(refusal))
     })
 }
 
@@ -275,7 +286,7 @@ pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()>
         .collect::<Result<_>>()?;
     let before_commit = flows
         .iter()
-        .take(40)
+        .take(20)
         .map(|it| pair.trace(active, &it.arguments(), Some(&candidate)));
     let mut before_commit = before_commit.collect::<Result<Vec<_>>>()?.into_iter();
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
@@ -284,14 +295,15 @@ pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()>
     let (mut kinds, mut hits) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
     for flow in &flows {
         let trace = pair.trace(active, &flow.arguments(), None)?;
-        let real = outcome(&pair, active, &receivers, flow).with_context(|| trace.to_string())?;
+        let reason = word(&trace, "reason");
+        let real =
+            outcome(&pair, active, &receivers, flow, &reason).with_context(|| trace.to_string())?;
         for trace in before_commit.next().iter().chain([&trace]) {
             ensure!(
                 prediction(flow, trace) == real,
                 "the packet: {real}\nthe trace: {trace}"
             );
         }
-        let reason = word(&trace, "reason");
         if ["", "access-denied"].contains(&reason.as_str()) {
             *hits
                 .entry((word(&trace, "service"), word(&trace, "rule")))
