@@ -26,7 +26,9 @@ export async function call(method, path, body, headers = {}) {
     method,
     headers: { ...(key && { authorization: `Bearer ${key}` }), ...(body && { "content-type": "application/json" }), ...headers },
     body: body && JSON.stringify(body),
-    signal: AbortSignal.timeout(method === "GET" ? 6000 : 35_000),
+    signal: AbortSignal.timeout(method === "GET" && !path.startsWith("/config") ? 6000 : 35_000),
+  }).catch((error) => {
+    throw new Error(`No reply from ${base} (${error.message}).`);
   });
   const reply = await response.json();
   if (!response.ok) throw Object.assign(new Error(reply.detail), reply);

@@ -2,7 +2,7 @@
 
 import { connect, live, post, routerName, rows, verdict } from "./api.js";
 import { discard, draft } from "./config/candidate.js";
-import { badge, card, doing, facts, field, fill, h, tell } from "./dom.js";
+import { badge, button, card, doing, facts, field, fill, h, tell } from "./dom.js";
 import { alarms } from "./view/alarms.js";
 import { config } from "./view/config.js";
 import { events } from "./view/events.js";
@@ -79,7 +79,7 @@ async function route() {
   try {
     content = await VIEWS[chosen][2](scope(signal, argument));
   } catch (error) {
-    content = card(VIEWS[chosen][0], h("p.bad", error.message));
+    content = card(VIEWS[chosen][0], h("p.bad", error.message), button("Retry", route));
   }
   if (signal.aborted) return;
   main.replaceChildren(...[content].flat().filter(Boolean));

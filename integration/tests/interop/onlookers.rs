@@ -65,6 +65,10 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("traffic_follows_the_forms_of_the_page", |it| {
         run(it, "forms")
     }),
+    Case::new("the_page_edits_merges_and_troubleshoots", |it| {
+        run(it, "page_tools")
+    })
+    .slow(),
     Case::new("one_command_enables_the_first_login", |it| {
         run(it, "first_login")
     }),
@@ -98,7 +102,9 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
         .map(str::to_owned)
         .collect();
     let (mut pair, mut fast_clock) = (start(sandbox, script, arbiter, &lines)?, None);
-    let vlan = (script == "forms").then(|| vlan_host(&pair)).transpose()?;
+    let vlan = matches!(script, "forms" | "page_tools")
+        .then(|| vlan_host(&pair))
+        .transpose()?;
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
     listener.set_nonblocking(true)?;
     let mut command = Command::new(python);

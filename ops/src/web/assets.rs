@@ -25,6 +25,15 @@ static FILES: &[(&str, &str)] = files! {
     "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
 };
 
+/// How many files count as one call against the rate limit, because loading the page takes dozens.
+pub(super) const FILES_PER_CALL: u32 = 4;
+
+pub(super) fn is_file(path: &str) -> bool {
+    FILES
+        .iter()
+        .any(|(name, _)| path.strip_prefix('/') == Some(*name))
+}
+
 pub(super) async fn answer(
     State(state): State<Arc<HttpState>>,
     request: Request,

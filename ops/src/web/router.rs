@@ -68,9 +68,18 @@ async fn guard(State(state): State<Arc<HttpState>>, request: Request, next: Next
         .get(header::ORIGIN)
         .filter(|_| origin == Some(true))
         .cloned();
+    let factor = if assets::is_file(request.uri().path()) {
+        assets::FILES_PER_CALL
+    } else {
+        1
+    };
     let mut response = match (
         origin,
-        state.pace(address(&request), false, settings.requests_per_second),
+        state.pace(
+            address(&request),
+            false,
+            settings.requests_per_second * factor,
+        ),
     ) {
         (Some(false), _) => Problem::new(
             StatusCode::FORBIDDEN,

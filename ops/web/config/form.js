@@ -97,6 +97,9 @@ function listPart(parent, item, initial, label = item.name) {
 /** @param {Entry} entry The halves that the configuration must spell out. */
 const written = (entry) => (entry.half && !entry.half.isMirror ? [entry, entry.half] : [entry]);
 
+/** @param {Item} item Orders a form: values, then the description, then nested blocks. */
+const rank = (item) => (isBlock(item) ? 2 : Number(item.name === "description"));
+
 export class BlockForm {
   /**
    * @param {Entry} entry
@@ -107,7 +110,7 @@ export class BlockForm {
     const prominent = PROMINENT[initial?.["service-type"]] ?? PROMINENT[block.name];
     this.entry = entry;
     this.keys = block.items.filter((it) => it.kind === "key").map((it) => leafField(entry, it, members(initial, it.name)));
-    const items = block.items.filter((it) => it.kind !== "key").sort((one, other) => Number(isBlock(one)) - Number(isBlock(other)));
+    const items = block.items.filter((it) => it.kind !== "key").sort((one, other) => rank(one) - rank(other));
     this.parts = items.map((item) => ({
       ...(half && PER_NODE.includes(item.name) ? perNodePart(entry, half, item) : (isBlock(item) ? listPart : leafPart)(entry, item, initial)),
       isFolded: prominent && !prominent.includes(item.name) && !item.required && initial?.[item.name] === undefined,
@@ -162,7 +165,7 @@ export function formDialog(title, save, ...content) {
       error.textContent = /** @type {Error} */ (cause).message.replace(/^edit \d+: /, "");
     }
   });
-  const form = h("form", { onsubmit }, content, h("footer", error, h("div.row", h("button.primary", "Save to candidate"), closer("Cancel"))));
+  const form = h("form", { onsubmit, oninput: () => error.replaceChildren() }, content, h("footer", error, h("div.row", h("button.primary", "Save to candidate"), closer("Cancel"))));
   // The browser cannot point at a missing value in a folded section.
   form.addEventListener("invalid", (/** @type {Event} */ event) => {
     for (const section of form.querySelectorAll("details")) section.open ||= section.contains(event.target);

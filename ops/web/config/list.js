@@ -62,15 +62,18 @@ export function addButton({ apply }, noun, { parents, list, choice, initial }) {
   return button(`Add ${noun}…`, () => {
     if (parents.length === 0) throw new Error(`There is no ${choice?.[0]} for this ${noun}. Add one first.`);
     const body = h("div");
-    const start = (/** @type {Entry} */ parent) => {
-      const form = new BlockForm(parent.blank(list), initial?.(parent));
-      body.replaceChildren(form.element);
-      return () => apply(form.edits(parent));
+    const start = (/** @type {Entry} */ it) => new BlockForm(it.blank(list), initial?.(it));
+    let [parent] = parents;
+    let form = start(parent);
+    const onchange = () => {
+      const before = parent;
+      parent = parents[chosen.selectedIndex];
+      // Shared and unshared interfaces have different fields. Otherwise the input stays.
+      if (Boolean(before.half) !== Boolean(parent.half)) body.replaceChildren((form = start(parent)).element);
     };
-    let save = start(parents[0]);
-    const options = parents.map((it, index) => [index, choice?.[1](it)]);
     /** @type {HTMLSelectElement} */
-    const chosen = select({ "aria-label": choice?.[0], onchange: () => (save = start(parents[chosen.selectedIndex])) }, options);
-    formDialog(`Add ${noun}`, () => save(), choice && field(choice[0], chosen), body);
+    const chosen = select({ "aria-label": choice?.[0], onchange }, parents.map((it, index) => [index, choice?.[1](it)]));
+    body.append(form.element);
+    formDialog(`Add ${noun}`, () => apply(form.edits(parent)), choice && field(choice[0], chosen), body);
   });
 }

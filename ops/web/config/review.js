@@ -56,17 +56,22 @@ function problemLine(problem, locate) {
 /**
  * @param {Preview} initial
  * @param {() => void} reload Redraws the view.
- * @param {(problem: Problem) => void} [locate] Moves the text editor's cursor.
+ * @param {{element: HTMLElement, locate: (problem: Problem) => void}} [editor] The text editor, if the view has one.
  */
-export function reviewCard(initial, reload, locate) {
+export function reviewCard(initial, reload, editor) {
+  const locate = editor?.locate;
   const body = h("div");
-  const show = (/** @type {Preview} */ it) => body.replaceChildren(h(
-    "div",
-    it.json && h("p.faint", `${number(it.change_count)} uncommitted change${it.change_count === 1 ? "" : "s"} to revision ${it.base}.`),
-    it.base < it.revision && h("p.warn", `Revision ${it.revision} has been committed since. `, button("Merge…", () => merge(reload), ".small")),
-    h("div.bounded", { role: "status" }, it.problems.map((problem) => problemLine(problem, locate))),
-    it.change_count > 0 && h("div.bounded", changes(it.changes)),
-  ));
+  const summary = h("p.faint");
+  editor?.element.addEventListener("input", () => (summary.textContent = "The text has changed since the last check."));
+  const show = (/** @type {Preview} */ it) => {
+    summary.textContent = it.json ? `${number(it.change_count)} uncommitted change${it.change_count === 1 ? "" : "s"} to revision ${it.base}.` : "The text has syntax errors.";
+    body.replaceChildren(h(
+      "div",
+      it.base < it.revision && h("p.warn", `Revision ${it.revision} has been committed since. `, button("Merge…", () => merge(reload), ".small")),
+      h("div.bounded", { role: "status" }, it.problems.map((problem) => problemLine(problem, locate))),
+      it.change_count > 0 && h("div.bounded", changes(it.changes)),
+    ));
+  };
   const check = async () => {
     const current = await preview();
     show(current);
@@ -83,7 +88,7 @@ export function reviewCard(initial, reload, locate) {
   };
   show(initial);
   const tools = h("span.row", button("Check and commit…", check, ".primary"), discardButton(reload));
-  return h("section.card", { "aria-label": "Candidate" }, h("header.spread", h("h2", "Candidate"), tools), body);
+  return h("section.card", { "aria-label": "Candidate" }, h("header.spread", h("h2", "Candidate"), tools), summary, body);
 }
 
 /**

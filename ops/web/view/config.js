@@ -11,7 +11,7 @@ export async function config(view) {
   const [{ revision }] = commits;
   const candidate = await withCandidate(view.again, (it) => {
     const editor = textEditor(it);
-    return h("div.stack", reviewCard(it, view.again, editor.locate), card("Text", editor.element));
+    return h("div.stack", reviewCard(it, view.again, editor), card("Text", editor.element));
   });
   const compare = async (it) => {
     const reply = await get("/config/compare", { new: it.revision });

@@ -23,7 +23,10 @@ export async function settings(view) {
   const draw = (candidate) => {
     const authority = new Entry(schema, JSON.parse(candidate.json ?? "{}").authority);
     const apply = async (/** @type {string[]} */ edits) => {
-      if (edits.length > 0) draw(await edit(candidate.base, edits));
+      if (edits.length === 0) return;
+      // A second edit must wait, or it would start from the same text and undo this one.
+      body.inert = true;
+      draw(await edit(candidate.base, edits).finally(() => (body.inert = false)));
     };
     const content = candidate.json
       ? tables({ authority, router: authority.child("router", [routerName()]), apply })

@@ -10,11 +10,11 @@ import { traceCard } from "../troubleshoot/trace.js";
 
 /** @typedef {Record<string, any>} Row */
 
-const MAX_ROWS = 100;
+const MAX_ROWS = 50;
 
 /** @type {(title: string, columns: Record<string, string | ((row: Row) => unknown)>, rows: Row[], total?: number) => HTMLElement} */
 const limited = (title, columns, rows, total = rows.length) =>
-  card(total > MAX_ROWS ? `${title}: ${MAX_ROWS} of ${number(total)}` : title, h("div.bounded", table(columns, rows.slice(0, MAX_ROWS))));
+  card(total > MAX_ROWS ? `${title}: ${MAX_ROWS} of ${number(total)}` : title, table(columns, rows.slice(0, MAX_ROWS)));
 
 /** @param {string} node @param {string} address */
 async function hostTables(node, address) {
@@ -82,7 +82,7 @@ export function troubleshoot(view) {
     traceCard(call),
     pingCard(call),
     captureCard(call, view.signal),
-    h("div", field("Only this address", filter)),
+    h("div", field("Filter drops, neighbours and leases by address", filter)),
     hosts,
     view.asked(() => dropCounts(node)),
     view.asked(whilePermitted(() => serviceHits(node))),

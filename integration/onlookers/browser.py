@@ -1,0 +1,115 @@
+"""Drives the page's forms in headless Chromium, with TCP listeners on the WAN and in VLAN 30."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import lab
+from playwright.sync_api import expect, sync_playwright
+
+SHOTS = Path(os.environ["TANDEM_SCREENSHOTS"])
+FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"]
+GUEST = ["nsenter", "--net=" + os.environ["TANDEM_VLAN_HOST"].replace("self", str(os.getppid()))]
+SERVER = lab.inside("server a")
+GUEST_IP, SERVER_IP, WAN_IP = "198.19.30.100", "203.0.113.10", "203.0.113.1"
+LISTEN = """
+import socket
+listener = socket.create_server(("", 8080))
+while True:
+    connection, (source, _) = listener.accept()
+    connection.send(source.encode())
+    connection.close()
+"""
+CONNECT = "import socket, sys; print(socket.create_connection(sys.argv[1:], 1).recv(99).decode())"
+expect.set_options(timeout=30_000)
+
+
+def source_seen(host, address, port=8080):
+    """The address from which the listener saw a connection; empty if it failed."""
+    return subprocess.run([*host, sys.executable, "-c", CONNECT, address, str(port)], capture_output=True, text=True, check=False).stdout.strip()
+
+
+def shoot(page, name):
+    page.screenshot(path=SHOTS / f"forms-{name}.png", full_page=page.get_by_role("dialog").count() == 0)
+
+
+def visit(page, *links):
+    for name in links:
+        link = page.get_by_role("link", name=name, exact=True)
+        link.click()
+        expect(link).to_have_attribute("aria-current", "page")
+
+
+def press(scope, name):
+    scope.get_by_role("button", name=name, exact=True).first.click()
+
+
+def section(page, name):
+    return page.get_by_role("region", name=name, exact=True)
+
+
+def row(page, table, text):
+    return section(page, table).get_by_role("row").filter(has_text=text)
+
+
+def fill(page, values):
+    for label, value in values.items():
+        control = page.get_by_role("dialog").get_by_label(label, exact=True).first
+        if control.evaluate("it => it.tagName") == "SELECT":
+            control.select_option(label=value)
+        else:
+            control.fill(value)
+
+
+def close(page, button="Save to candidate"):
+    press(page.get_by_role("dialog"), button)
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def add(page, noun, values):
+    press(page, f"Add {noun}…")
+    fill(page, values)
+    shoot(page, f"add-{noun.replace(' ', '-')}")
+    close(page)
+
+
+def commit(page):
+    press(page, "Check and commit…")
+    close(page, "Commit")
+    expect(section(page, "Candidate")).to_contain_text(re.compile(r"(?<!\d)0 uncommitted"))
+    revision = max(lab.get(it, "/config")["revision"] for it in "ab")
+    lab.until("both nodes", lambda: all(lab.get(it, "/ha")["config_revision"] == revision for it in "ab"))
+
+
+def discard(page):
+    press(page, "Discard…")
+    close(page, "Discard")
+    expect(section(page, "Candidate")).to_contain_text(re.compile(r"(?<!\d)0 uncommitted"))
+
+
+def run_steps(*steps):
+    for command in [f"ip address add {GUEST_IP}/24 dev lan0", "ip route add default via 198.19.30.1"]:
+        subprocess.run([*GUEST, *command.split()], check=True)
+    listeners, errors = [subprocess.Popen([*host, sys.executable, "-c", LISTEN]) for host in [GUEST, SERVER]], []
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=FLAGS)
+        page = browser.new_context(ignore_https_errors=True, viewport={"width": 1280, "height": 900}).new_page()
+        page.on("pageerror", lambda it: errors.append(it.stack))
+        try:
+            page.goto(f"https://{lab.ADDRESS['a']}:{lab.PORT}/")
+            page.get_by_label("Password").fill(lab.KEY)
+            press(page, "Log in")
+            for step in steps:
+                step(page)
+                print(f"  {step.__name__} ... ok")
+            assert errors == []
+        except Exception:
+            print(errors)
+            shoot(page, "failure")
+            raise
+        finally:
+            for listener in listeners:
+                listener.kill()

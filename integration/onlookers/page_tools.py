@@ -1,0 +1,196 @@
+"""The page's other forms, text editor and troubleshooting tools, and a candidate that outlives its node."""
+
+import re
+import subprocess
+import tarfile
+
+import forms
+import lab
+from browser import (
+    GUEST,
+    GUEST_IP,
+    SERVER,
+    SERVER_IP,
+    WAN_IP,
+    add,
+    close,
+    commit,
+    discard,
+    fill,
+    press,
+    row,
+    run_steps,
+    section,
+    shoot,
+    source_seen,
+    visit,
+)
+from playwright.sync_api import expect
+
+
+def trace(page, configuration, verdict):
+    card = section(page, "Trace a flow")
+    for label, value in {"Source": GUEST_IP, "Destination": SERVER_IP, "Port": "8080"}.items():
+        card.get_by_label(label).fill(value)
+    card.get_by_label("Configuration").select_option(configuration)
+    press(card, "Trace")
+    expect(card.locator("strong")).to_have_text(verdict)
+
+
+def changed_forward(page):
+    press(row(page, "Port forwards", "web"), "Edit service…")
+    fill(page, {"start-port": "81"})
+    shoot(page, "edit-service")
+    close(page)
+    commit(page)
+    lab.until("the new port", lambda: source_seen(SERVER, WAN_IP, 81) == SERVER_IP)
+    assert not source_seen(SERVER, WAN_IP, 80)
+    press(row(page, "Port forwards", "web"), "Delete")
+    expect(section(page, "Candidate")).to_contain_text("delete config authority service web")
+    commit(page)
+    assert not source_seen(SERVER, WAN_IP, 81)
+
+
+def device(page):
+    visit(page, "Interfaces")
+    press(page, "Add device…")
+    for name in page.get_by_role("dialog").get_by_label("name", exact=True).all():
+        name.fill("dmz")
+    fill(page, {"interface-name on node a": "dmz0", "interface-name on node b": "dmz1", "vrid": "40"})
+    fill(page, {"ip-address": "198.19.40.1", "prefix-length (bits)": "24"})
+    shoot(page, "add-device")
+    close(page)
+    expect(row(page, "Devices", "dmz")).to_contain_text("a, b")
+    expect(section(page, "Candidate")).to_contain_text("node b device-interface dmz interface-name dmz1")
+    press(row(page, "Devices", "dmz"), "Delete")
+    expect(row(page, "Candidate", "dmz")).to_have_count(0)
+    visit(page, "Services")
+    press(row(page, "Services", "0.0.0.0/0"), "Edit…")
+    press(page, "Move up")
+    close(page)
+    expect(row(page, "Services", "0.0.0.0/0")).to_contain_text("allow guest, allow lan")
+    discard(page)
+
+
+def dhcp(page):
+    visit(page, "DHCP")
+    add(page, "server", {"subnet": "guest 198.19.30.1/24", "start-address": "198.19.30.110", "end-address": "198.19.30.199"})
+    add(page, "reservation", {"address": "198.19.30.20", "link-layer-address": "02:00:00:00:00:20"})
+    shoot(page, "dhcp")
+    commit(page)
+    lab.until("the DHCP server", lambda: all(lab.get(it, "/dhcp")["interfaces"] for it in "ab"))
+
+
+def warnings(page):
+    visit(page, "Services")
+    add(page, "service", {"name": "partner", "address": "198.51.100.0/25, 198.51.100.128/26"})
+    visit(page, "Rules")
+    add(page, "rule", {"service": "partner", "source": "lan"})
+    visit(page, "Services")
+    expect(section(page, "Candidate")).not_to_contain_text("no service-route")
+    press(row(page, "Service routes", "partner"), "Delete")
+    expect(section(page, "Candidate")).to_contain_text("no service-route")
+    shoot(page, "services")
+    press(page, "Check and commit…")
+    expect(page.get_by_role("dialog")).to_contain_text("no service-route")
+    shoot(page, "warning")
+    close(page, "Cancel")
+    discard(page)
+
+
+def editor(page):
+    visit(page, "Configuration")
+    area = page.get_by_label("Configuration")
+    original = area.input_value()
+    misspelt = "prefix-lenght".join(original.rsplit("prefix-length", 1))
+    area.fill(misspelt)
+    visit(page, "Network")
+    page.reload()
+    visit(page, "Configuration")
+    expect(area).to_have_value(misspelt)
+    press(page, "Check and commit…")
+    expect(area).to_be_focused()
+    assert area.evaluate("it => it.value.slice(it.selectionStart)").startswith("prefix-lenght")
+    shoot(page, "editor")
+    area.fill(original + "config authority tenant lan description mine\n")
+    lab.edit("authority tenant lan description theirs", "authority tenant other")
+    press(page, "Check and commit…")
+    expect(page.get_by_role("dialog")).to_contain_text("theirs")
+    close(page, "Merge")
+    expect(area).to_have_value(re.compile("tenant +other"))
+    commit(page)
+    assert re.search("description +mine.*tenant +other", lab.get("b", "/config")["text"], re.DOTALL)
+
+
+def mirrored_node(page):
+    """Forms write only per-node settings to a node that mirrors the other."""
+    node = "authority router pair node b"
+    lab.edit(f"{node} mirror a", f"delete {node} device-interface lan network-interface guest")
+    visit(page, "Settings", "Interfaces")
+    press(row(page, "Devices", "lan0"), "Edit…")
+    close(page)
+    press(row(page, "Network interfaces", "guest"), "Edit…")
+    fill(page, {"vlan": "31", "utility-ip-address on node a": "198.19.30.2", "utility-ip-address on node b": "198.19.30.3"})
+    close(page)
+    expect(section(page, "Candidate")).to_contain_text("3 uncommitted")
+    expect(section(page, "Candidate")).not_to_contain_text("error")
+    expect(row(page, "Candidate", "node b")).to_contain_text("utility-ip-address 198.19.30.3")
+    discard(page)
+
+
+def troubleshooting(page):
+    visit(page, "Rules")
+    press(row(page, "Rules", "guest"), "Edit…")
+    fill(page, {"permission": "deny"})
+    close(page)
+    visit(page, "Troubleshoot")
+    expect(page.get_by_role("row").filter(has_text=GUEST_IP).filter(has_text="access-denied").first).to_be_visible()
+    trace(page, "running", "forward")
+    trace(page, "candidate", "drop (access-denied)")
+    capture, ping = section(page, "Capture packets"), section(page, "Ping")
+    capture.get_by_label("Filter").fill("tcp port 8080")
+    capture.get_by_label("Seconds").fill("300")
+    press(capture, "Capture")
+    expect(capture).to_contain_text("Capturing")
+    lab.until("a connection", lambda: source_seen(GUEST, SERVER_IP))
+    ping.get_by_label("Destination").fill(SERVER_IP)
+    for tool, source, heading in [("ping", "", "of 4 answered"), ("service-ping", GUEST_IP, "allow guest"), ("traceroute", "", "Probes")]:
+        ping.locator("[name=tool]").select_option(tool)
+        ping.locator("[name=source]").fill(source)
+        press(ping, "Send")
+        expect(ping).to_contain_text(re.compile(f"{heading}.*reply from {SERVER_IP}"))
+    with page.expect_download() as download:
+        press(capture, "Stop")
+    assert GUEST_IP in subprocess.check_output(["tshark", "-nr", download.value.path()], text=True)
+    with page.expect_download() as download:
+        press(page, "Download support bundle")
+    assert tarfile.is_tarfile(download.value.path())
+    shoot(page, "troubleshoot")
+    visit(page, "Sessions")
+    expect(page.get_by_role("button", name="Delete…").first).to_be_visible()
+    with page.expect_response("**/sessions/delete") as response:
+        press(page, "Delete…")
+        close(page, "Delete")
+    assert response.value.json()["deleted"] == 1
+
+
+def node_failure(page):
+    """The other node commits the deny rule that is still in the candidate."""
+    lab.whole()
+    serving = re.search(r"from node (\w)", page.locator("#link").inner_text())[1]
+    survivor = lab.other(serving)
+    lab.order(f"power-off {serving}")
+    expect(page.locator("#link")).to_contain_text(f"from node {survivor}")
+    lab.until("a quorum", lambda: lab.get(survivor, "/ha")["leaders"]["control"] == survivor)
+    lab.until("the takeover", lambda: source_seen(GUEST, SERVER_IP))
+    visit(page, "Settings")
+    press(page, "Check and commit…")
+    close(page, "Commit")
+    lab.until("the rule", lambda: not source_seen(GUEST, SERVER_IP))
+
+
+def each_tool_works():
+    run_steps(forms.vlan, forms.rule, forms.port_forward, changed_forward, device, dhcp, warnings, editor, mirrored_node, troubleshooting, node_failure)
+
+
+lab.run(each_tool_works)
