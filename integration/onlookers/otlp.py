@@ -149,7 +149,8 @@ def case_grpc_retries_follow_the_specification() -> None:
 
 
 def case_a_dead_collector_stops_no_packet_and_every_lost_span_is_counted() -> None:
-    node, trace, calls = lab.whole(), os.urandom(16), 1_000
+    node = next(it for it in "ab" if lab.get(it, "/ha")["role"] == "active")
+    trace, calls = os.urandom(16), 1_000
     lab.edit("authority router pair system api requests-per-second 10000")
     with socket.create_server((lab.HERE, 4319)):
         # It never answers. A large resource fills the queue with few spans.

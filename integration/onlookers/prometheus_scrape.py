@@ -18,5 +18,5 @@ def the_failed_node_is_reported_missing() -> None:
 
 lab.whole()
 lab.edit("authority router pair system api prometheus true")
-with prometheus.running(["prometheus"], [JOB]):
+with prometheus.running([JOB]):
     lab.run(*prometheus.CASES, the_failed_node_is_reported_missing)

@@ -20,6 +20,7 @@ from lab import HERE, until
 
 MONITORING = Path(__file__).resolve().parents[2] / "ops/telemetry/monitoring"
 RULES = MONITORING / "alerts.yml"
+RESOURCE = '{__name__=~"target_info|tandem_ha_node_active", tandem_node_name!=""}'
 PORT = 9090
 AUTHORIZATION = "Basic " + base64.b64encode(b"tandem:correct horse").decode()
 PASSWORD_HASH = "$2b$04$bblQbAst4lzkgQFWM7u84.hFIww6QnnvhATTV54/KMoytvSHO4glO"
@@ -27,14 +28,14 @@ CERTIFICATE, KEY = certificates.create("prometheus")
 
 
 @contextmanager
-def running(command: list[str], jobs: list[dict[str, Any]]) -> Iterator[None]:
+def running(jobs: list[dict[str, Any]]) -> Iterator[None]:
     intervals = {"scrape_interval": "2s", "evaluation_interval": "1s"}
     config = {"global": intervals, "rule_files": [str(RULES)], "scrape_configs": jobs}
     tls = {"cert_file": str(CERTIFICATE), "key_file": str(KEY)}
     Path("prometheus.yml").write_text(json.dumps(config))
     Path("web.yml").write_text(json.dumps({"tls_server_config": tls, "basic_auth_users": {"tandem": PASSWORD_HASH}}))
     flags = ["--config.file=prometheus.yml", "--web.config.file=web.yml", "--storage.tsdb.path=tsdb"]
-    with subprocess.Popen([*command, *flags, f"--web.listen-address={HERE}:{PORT}", "--log.level=warn"]) as server:
+    with subprocess.Popen(["prometheus", *flags, f"--web.listen-address={HERE}:{PORT}", "--log.level=warn"]) as server:
         try:
             print("  Prometheus", until("Prometheus", lambda: get("status/buildinfo"), 60)["version"])
             yield
@@ -57,7 +58,7 @@ def query(expression: str) -> list[dict[str, str]]:
 
 
 def await_both_nodes() -> None:
-    until("both nodes", lambda: {it.get("tandem_node_name") for it in query("target_info")} == {"a", "b"}, 60)
+    until("both nodes", lambda: {it.get("tandem_node_name") for it in query(RESOURCE)} == {"a", "b"}, 60)
 
 
 def dashboard_queries_return_data() -> None:
@@ -66,7 +67,7 @@ def dashboard_queries_return_data() -> None:
     for ttl in ["64", "1"]:
         ping = lab.inside("client a", "ping", "-c", "1", "-W", "5", "-t", ttl, "203.0.113.10")
         subprocess.run(ping, stdout=subprocess.DEVNULL, check=False)
-    [router] = get("label/tandem_router_name/values", **{"match[]": "target_info"})
+    [router] = get("label/tandem_router_name/values", **{"match[]": RESOURCE})
     panels = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
     targets = [target for panel in panels for target in panel.get("targets", [])]
     assert targets

@@ -1,10 +1,12 @@
-# Prometheus rules for Tandem. They work with scraped metrics and with metrics received by OTLP.
+# Prometheus rules for Tandem.
 groups:
   - name: tandem
     rules:
-      # Supplies each alert with the names of its router and node.
+      # Supplies each alert with the names of its router and node. Some OTLP receivers put them on every series.
       - record: instance:tandem_node:info
-        expr: group by (job, instance, tandem_router_name, tandem_node_name) (target_info{tandem_node_name!=""})
+        expr: |
+          group by (job, instance, tandem_router_name, tandem_node_name)
+          ({__name__=~"target_info|tandem_ha_node_active", tandem_node_name!=""})
 
       - alert: TandemNodeMissing
         expr: |
