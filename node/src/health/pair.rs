@@ -40,6 +40,8 @@ impl HealthMonitor {
         let (contested, kernel_addresses) = self.claimed(redundancy, memory, now);
         let since_look = drift.at.map(|at| now.saturating_since(at));
         let verified_ago = drift.figures.equality.verified_ago;
+        // `traffic_faults` borrows it too, and nested borrows deadlock with a commit between them.
+        let valid = Arc::clone(&self.running.borrow().valid);
         NodeFacts {
             name: self.site.node.clone(),
             role: assessment.role,
@@ -72,11 +74,7 @@ impl HealthMonitor {
             contested,
             kernel_addresses,
             out_of_service: self.data_plane.interfaces().out_of_service(),
-            needs_start: restart::needed(
-                &self.started_with,
-                &self.running.borrow().valid,
-                &self.site,
-            ),
+            needs_start: restart::needed(&self.started_with, &valid, &self.site),
             holds_everything: assessment.holds_everything(),
             lag: facts.state.lag.max(drift.outbound.lag.now),
             pending: drift.outbound.pending,

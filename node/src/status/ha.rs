@@ -48,6 +48,7 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
         .map(|status| status.epoch)
         .fold(recorded, Epoch::max);
     let reasons = verdict.assessment.reasons.iter();
+    let config_revision = ctx.running.borrow().revision.0;
     let has_peer = ctx.site.peer().is_some();
     HaReply {
         role: verdict.assessment.role.to_string(),
@@ -59,7 +60,7 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
             control: leader_name(ctx, &ctx.cluster.control.status()),
             state: leader_name(ctx, &ctx.cluster.state.status()),
         }),
-        config_revision: ctx.running.borrow().revision.0,
+        config_revision,
         sessions: verdict.programmed.sessions,
         sessions_checksum: format!("{:016x}", verdict.programmed.checksum),
         sessions_agreed: Some(verdict.agreed.sessions),

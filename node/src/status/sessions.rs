@@ -68,6 +68,8 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
         ctx.data_plane.status().counts(),
         ctx.records.shares.borrow().all,
     );
+    let arrivals = ctx.census.borrow().arrivals;
+    let utilization = ctx.census.borrow().load.average;
     let figures = [
         ("bandwidth", Some(all.received.all + all.transmitted.all)),
         (
@@ -82,14 +84,11 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
         ("fabric-sessions-taken", count(counts.moved_in)),
         ("modify-queue-depth", count(counts.to_modify)),
         ("packets", Some(all.packets)),
-        ("session-arrival-rate", Some(ctx.census.borrow().arrivals)),
+        ("session-arrival-rate", Some(arrivals)),
         ("session-count", count(counts.sessions)),
         ("session-departure-rate", Some(all.departures)),
         ("session-modified", count(counts.modified)),
-        (
-            "session-processor-utilization",
-            Some(ctx.census.borrow().load.average),
-        ),
+        ("session-processor-utilization", Some(utilization)),
         ("source-nat-port-count", count(counts.nat_ports.into())),
     ];
     stats(&[], figures)

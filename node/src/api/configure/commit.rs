@@ -307,7 +307,8 @@ pub(crate) fn answer_config(
             ..shown(record, committed)
         });
     }
-    Ok(shown(&ctx.running.borrow().record, committed))
+    let record = Arc::clone(&ctx.running.borrow().record);
+    Ok(shown(&record, committed))
 }
 
 /// Does `work` on a thread that may take its time: a configuration may have four megabytes.
