@@ -27,6 +27,8 @@ PORT = 5004
 INTERVAL_S = 0.2
 MAX_DATAGRAMS = 10_000
 IP_ADD_SOURCE_MEMBERSHIP = 39
+# The guest's clock counts instructions. In real time, one emulated CPU cannot keep up with two nodes' heartbeats.
+VIRTUAL_CLOCK = ("-icount", "shift=0")
 
 
 class Stream:
@@ -144,7 +146,7 @@ def run_in_guest(kernel: str, program: Path) -> int:
     share.mkdir()
     shutil.copy(program, share / ("tandem.deb" if program.suffix == ".deb" else "tandem"))
     network.shell("mount -t tmpfs tmpfs /run")
-    with qemu.boot(kernel, share, pim_site.build_hosts(), systemd=False) as guest:
+    with qemu.boot(kernel, share, pim_site.build_hosts(), systemd=False, options=VIRTUAL_CLOCK) as guest:
         try:
             check(guest)
         except qemu.Failure as failure:

@@ -8,6 +8,7 @@ NEAR = network.Namespace("near")
 FAR = network.Namespace("far")
 NEIGHBOR_CONFIGURATION = """
 ip prefix-list ssm seq 1 permit 233.252.0.128/25 le 32
+ip pim join-prune-interval 5
 ip pim ssm prefix-list ssm
 ip pim rp 203.0.113.10 233.252.0.0/25
 interface wan
@@ -104,6 +105,8 @@ def start_routers(guest: Guest) -> None:
     (guest.share / "site.conf").write_text(configuration())
     (guest.share / "pimd.conf").write_text(NEIGHBOR_CONFIGURATION)
     guest.shell("""
+        # With fixed addresses, qemu reuses its translations of the client.
+        sysctl -q kernel.randomize_va_space=0
         if [[ -e tandem.deb ]]; then dpkg --unpack tandem.deb; else install tandem /usr/bin; fi
         for link in lan wan ha; do ip link add $link up type bridge mcast_snooping 0; done
         ip link set lo up; ip link set far up; ip link set near master lan up

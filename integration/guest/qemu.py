@@ -71,7 +71,9 @@ def mac_address(index: int) -> str:
 
 
 @contextmanager
-def boot(kernel: str, share: Path, cards: Sequence[Card] = (), *, systemd: bool) -> Iterator[Guest]:
+def boot(
+    kernel: str, share: Path, cards: Sequence[Card] = (), *, systemd: bool, options: Sequence[str] = ()
+) -> Iterator[Guest]:
     """Boots a guest, and discards its disk afterwards."""
     shutil.copy(HERE / "agent", share)
     (share / "console.log").touch()
@@ -91,6 +93,7 @@ def boot(kernel: str, share: Path, cards: Sequence[Card] = (), *, systemd: bool)
         *("-virtfs", f"local,path={share},mount_tag=share,security_model=none"),
         *("-chardev", f"socket,id=agent,fd={qemu_port.fileno()}"),
         *("-device", "virtio-serial-pci,max_ports=2", "-device", "virtserialport,chardev=agent"),
+        *options,
     ]
     for index, card in enumerate(cards):
         command += ["-netdev", f"tap,id={card.name},ifname={card.name},script=no,downscript=no,vhost=off"]
