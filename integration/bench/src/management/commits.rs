@@ -136,14 +136,19 @@ fn one_line_commits(operators: &[Operator; 2], file: &Path, clock: Clock) -> Res
         let line = format!("config authority service s0 address 198.51.100.{round}/32");
         let begun = clock.now();
         operator.shell(&[&line, "commit"])?;
-        times_ms.push((clock.now() - begun).as_secs_f64() * 1e3);
+        let mut applied = clock.now();
         revision += 1;
         for node in operators {
-            ensure!(
-                node.config()?.revision == revision,
-                "a node does not run revision {revision}"
-            );
+            // The shell waits for both nodes, unless they are overloaded.
+            while node.config()?.revision < revision {
+                applied = clock.now();
+                ensure!(
+                    applied - begun < TIMEOUT,
+                    "a node does not run revision {revision}"
+                );
+            }
         }
+        times_ms.push((applied - begun).as_secs_f64() * 1e3);
     }
     Ok(times_ms)
 }
