@@ -31,7 +31,10 @@ pub(crate) const CASES: &[Case] = &[
         "alert_rules_and_dashboard_work_with_scraped_metrics",
         |it| run(it, "prometheus_scrape"),
     ),
-    Case::new("victoria_metrics_receives_otlp", |it| run(it, "victoria_metrics")).slow(),
+    Case::new("victoria_metrics_receives_otlp", |it| {
+        run(it, "victoria_metrics")
+    })
+    .slow(),
     Case::new(
         "rest_is_what_its_description_says_and_lets_each_role_do_its_own",
         |it| run(it, "rest"),

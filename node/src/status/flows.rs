@@ -6,13 +6,17 @@ use proto::ops::{
     RecentDrop, RecentDropsReply, RuleHits, ServiceHits, ServicesReply, SessionRecordsReply,
     TenantHits, TenantsReply,
 };
-use types::Name;
+use types::{DropReason, Name};
 
 use super::NodeView;
 use crate::plan;
 
 pub(crate) fn answer_recent_drops(ctx: &NodeView, filter: DropFilter) -> RecentDropsReply {
     let mut all = ctx.data_plane.flows().recent_drops();
+    // Every link has a steady stream of broadcasts and membership reports.
+    if filter.reason.is_none() {
+        all.retain(|it| it.reason != DropReason::Multicast);
+    }
     all.retain(|it| {
         filter.reason.is_none_or(|reason| reason == it.reason)
             && filter
