@@ -131,7 +131,7 @@ mod tests {
             value: 0.0,
         };
         let resource = Resource {
-            attributes: Vec::new(),
+            attributes: BTreeMap::new(),
             started_unix_ns: 0,
         };
         let text = exposition(
