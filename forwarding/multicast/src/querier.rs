@@ -115,7 +115,7 @@ impl Querier {
         match record.kind {
             RecordKind::IsInclude | RecordKind::Allow => {}
             RecordKind::IsExclude | RecordKind::ToExclude => {
-                channels = vec![Channel::any(record.group)]
+                channels = vec![Channel::any(record.group)];
             }
             RecordKind::ToInclude => {
                 for (_, member) in self.members.range_mut(Channel::all(record.group)) {

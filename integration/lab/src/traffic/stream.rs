@@ -73,7 +73,7 @@ impl Receiver {
             (IpAddr::V4(group), None) => options
                 .join_multicast_v4_n(&group, &socket2::InterfaceIndexOrAddress::Index(index))?,
             (IpAddr::V4(group), Some(source)) => {
-                options.join_ssm_v4(&source, &group, &Ipv4Addr::UNSPECIFIED)?
+                options.join_ssm_v4(&source, &group, &Ipv4Addr::UNSPECIFIED)?;
             }
             (IpAddr::V6(group), None) => socket.join_multicast_v6(&group, index)?,
             (IpAddr::V6(group), Some(source)) => bail!("{source} cannot send to {group}"),
