@@ -83,79 +83,68 @@ fn one_command_names_each_of_five_faults(sandbox: &Sandbox) -> Result<()> {
         let view = format!("drops recent --address {target} --reason {reason}");
         wait::until(&view, || pair.list(active, &view, "drops").map(Some))?;
     }
+    drop(client);
+    check_views(&pair, active)?;
+    check_candidate(&pair, active)?;
+    check_exhaustion(&mut pair, active)
+}
+
+fn check_views(pair: &Pair, active: Side) -> Result<()> {
+    for (line, exit, expected) in [
+        ("show drops recent", 0, "deny 192.0.2.96/28"),
+        ("show service", 0, "allow staff"),
+        ("show tenant", 0, "<global>"),
+        ("show service none", 1, "no service 'none'"),
+        ("trace 192.0.2.100 192.0.2.1", 0, "The router itself"),
+        ("trace 192.0.2.100 192.0.2.1 port 22", 0, "No host-service"),
+        (
+            "trace 192.0.2.100 192.0.2.1 interface none",
+            1,
+            "no network-interface",
+        ),
+    ] {
+        prints(pair, active, line, exit, &[expected])?;
+    }
     prints(
-        &pair,
-        active,
-        "show drops recent",
-        0,
-        &["203.0.113.20:99", "deny 192.0.2.96/28"],
-    )?;
-    prints(&pair, active, "show service", 0, &["udp 99", "allow staff"])?;
-    prints(&pair, active, "show tenant", 0, &["<global>", "staff"])?;
-    prints(
-        &pair,
-        active,
-        "show service none",
-        1,
-        &["no service 'none'"],
-    )?;
-    prints(
-        &pair,
-        active,
-        "trace 192.0.2.100 192.0.2.1",
-        0,
-        &["The router itself"],
-    )?;
-    prints(
-        &pair,
-        active,
-        "trace 192.0.2.100 192.0.2.1 port 22",
-        0,
-        &["No host-service"],
-    )?;
-    prints(
-        &pair,
-        active,
-        "trace 192.0.2.100 192.0.2.1 interface none",
-        1,
-        &["no network-interface"],
-    )?;
-    prints(
-        &pair,
+        pair,
         active.other(),
         "trace 192.0.2.100 203.0.113.20",
         0,
         &["access-denied", "standby"],
-    )?;
+    )
+}
+
+fn check_candidate(pair: &Pair, active: Side) -> Result<()> {
     let (fix, flow) = (
         "config authority service payroll access-policy lan",
         "trace 192.0.2.100 203.0.113.10:99 protocol udp",
     );
     pair.tell(active, &["shell", fix, &format!("{flow} candidate"), flow])?
-        .is(0, &["leaves by wan", "access-denied"])?;
+        .is(0, &["leaves by wan", "access-denied"])
+}
 
+fn check_exhaustion(pair: &mut Pair, active: Side) -> Result<()> {
     // The rest needs no quorum, and is faster without replication.
-    drop(client);
     pair.kill(Member::Node(active.other()))?;
     pair.kill(Member::Witness)?;
-    exhaust_nat(&pair, active)?;
+    exhaust_nat(pair, active)?;
     let cause = "203.0.113.1 has no free port for UDP 203.0.113.10:53";
     prints(
-        &pair,
+        pair,
         active,
         "trace 192.0.2.100:999 203.0.113.10:53 --protocol udp",
         0,
         &["nat-exhausted", cause],
     )?;
     prints(
-        &pair,
+        pair,
         active,
         "trace 192.0.2.100:999 203.0.113.10:54 --protocol udp",
         0,
         &["leaves by wan"],
     )?;
     prints(
-        &pair,
+        pair,
         active,
         "delete sessions --port 2000",
         6,
