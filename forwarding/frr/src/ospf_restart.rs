@@ -58,7 +58,7 @@ impl Restart {
                         .spawn(async move { (source, announcer.run(clock).await) });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, giid = %source.0, "cannot announce the OSPF restart")
+                    tracing::warn!(%error, giid = %source.0, "cannot announce the OSPF restart");
                 }
             }
         }

@@ -85,7 +85,7 @@ impl Policies {
     pub(super) fn report(&self, report: &mut Report) {
         for ((keyword, name), (line, lines)) in &self.entries {
             let (kind, message) = match (keyword.as_str(), self.outcomes.get(name)) {
-                ("filter", _) if lines.iter().flatten().any(|it| it == "community-filter") => (
+                ("filter", _) if lines.iter().flatten().any(|it| it == "community") => (
                     NoteKind::Changed,
                     "communities are matched whole, not as regular expressions",
                 ),
@@ -148,23 +148,23 @@ impl Policies {
                         filter,
                     ] => statement.body.extend(self.conditions(filter)?),
                     ["action", "set-local-preference", "local-preference", value] => {
-                        statement.enter("set", &[]).set("local-preference", value)
+                        statement.enter("set", &[]).set("local-preference", value);
                     }
                     ["action", "modify-metric", "set", value] => {
-                        statement.enter("set", &[]).set("med", value)
+                        statement.enter("set", &[]).set("med", value);
                     }
                     ["action", "modify-as-path", "prepend", path]
                         if path.split(' ').all(|it| it == local_as) =>
                     {
                         statement
                             .enter("set", &[])
-                            .set("prepend", &path.split(' ').count().to_string())
+                            .set("prepend", &path.split(' ').count().to_string());
                     }
                     ["action", "set-community", "community-attribute", value] if is_additive => {
                         statement
                             .enter("set", &[])
                             .body
-                            .push(Statement::new("community", &[value]))
+                            .push(Statement::new("community", &[value]));
                     }
                     _ => return None,
                 }

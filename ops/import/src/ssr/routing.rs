@@ -124,7 +124,7 @@ fn convert_prefix_limit(neighbor: &mut Statement) {
         .into_iter()
         .flat_map(|it| it.body)
     {
-        leaf.name = match leaf.name.as_str() {
+        let name = match leaf.name.as_str() {
             "max-prefixes" => "maximum-prefixes",
             "shutdown-threshold-pct" => "maximum-prefixes-warning",
             "restart-timer" => {
@@ -136,7 +136,7 @@ fn convert_prefix_limit(neighbor: &mut Statement) {
             other => other,
         }
         .to_owned();
-        neighbor.body.push(leaf);
+        neighbor.body.push(Statement { name, ..leaf });
     }
 }
 

@@ -19,20 +19,7 @@ pub fn run(data: &[u8]) {
         .unwrap_or_default();
     let mut frame = data.to_vec();
     let _verdict = parse(&frame);
-    if let Some((packet, trailer)) = wire::ospf::split(&frame) {
-        assert_eq!(packet.len() + trailer.len(), frame.len());
-        assert!(!wire::ospf::is_one_way_hello(&frame) || matches!(packet.len(), 36 | 44));
-    }
-    if let Some((src, message)) = wire::liveness::parse(&frame) {
-        let mut again = Vec::new();
-        wire::liveness::write(&mut again, MacAddr::BROADCAST, src, message);
-        assert_eq!(wire::liveness::parse(&again), Some((src, message)));
-    }
-    if let Some((address, said)) = probe::parse(&frame) {
-        let mut again = Vec::new();
-        probe::write(&mut again, MacAddr::ZERO, address, said);
-        assert_eq!(probe::parse(&again), Some((address, said)));
-    }
+    control_messages(&frame);
     repair_ipv4(&mut frame);
     let Ok(Frame::Ip(packet)) = parse(&frame) else {
         return;
@@ -177,4 +164,21 @@ fn vlan_tags(data: &[u8]) {
         expected.drain(12..16);
     }
     assert_eq!(again, expected);
+}
+
+fn control_messages(frame: &[u8]) {
+    if let Some((packet, trailer)) = wire::ospf::split(frame) {
+        assert_eq!(packet.len() + trailer.len(), frame.len());
+        assert!(!wire::ospf::is_one_way_hello(frame) || matches!(packet.len(), 36 | 44));
+    }
+    if let Some((src, message)) = wire::liveness::parse(frame) {
+        let mut again = Vec::new();
+        wire::liveness::write(&mut again, MacAddr::BROADCAST, src, message);
+        assert_eq!(wire::liveness::parse(&again), Some((src, message)));
+    }
+    if let Some((address, said)) = probe::parse(frame) {
+        let mut again = Vec::new();
+        probe::write(&mut again, MacAddr::ZERO, address, said);
+        assert_eq!(probe::parse(&again), Some((address, said)));
+    }
 }

@@ -42,7 +42,7 @@ pub(super) fn check(routing: &Block, findings: &mut Findings) {
         }
     }
     let mut refer = |block: &Block, leaf: &'static Leaf, refused: &[&'static Leaf]| {
-        check_reference(routing, block, leaf, refused, findings)
+        check_reference(routing, block, leaf, refused, findings);
     };
     let matches = [&policy::MATCH_COMMUNITY, &policy::MATCH_AS_PATH];
     for block in routing.blocks(&bgp::BGP) {
