@@ -201,9 +201,10 @@ impl HealthMonitor {
         let statuses = self.roles.statuses();
         let peer = self.site.peer();
         let revision = self.cluster.control.state().revision();
+        let running_revision = self.running.borrow().revision;
         let facts = Facts {
             revision,
-            running: memory.runs(revision, self.running.borrow().revision, now),
+            running: memory.runs(revision, running_revision, now),
             active: self.roles.epoch(),
             groups_elsewhere: self.roles.elsewhere(),
             peer_heard: peer.is_none() || self.roles.hears_peer(),

@@ -143,7 +143,12 @@ async fn look(args: &TopArgs) -> Result<Sample, Failure> {
     let here = Box::pin(look_at(client.clone())).await?;
     let (ha, mut nodes, mut silent) = (here.ha.clone(), vec![here], None);
     if let Some(peer) = &ha.peer {
-        let there = async { look_at(Client::connect(&args.socket, Some(&peer.name)).await?).await };
+        let there = async {
+            Box::pin(look_at(
+                Client::connect(&args.socket, Some(&peer.name)).await?,
+            ))
+            .await
+        };
         match tokio::time::timeout(TIMEOUT, Box::pin(there)).await {
             Ok(Ok(there)) => nodes.push(there),
             Ok(Err(_)) | Err(_) => silent = Some(peer.name.clone()),

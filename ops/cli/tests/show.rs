@@ -16,7 +16,7 @@ use ops::ApiError;
 use serde_json::Value;
 use tokio::net::UnixListener;
 
-const VIEWS: [&str; 29] = [
+const VIEWS: &[&str] = &[
     "ha",
     "ha drift",
     "ha explain",
@@ -89,7 +89,7 @@ async fn a_candidate_s_text_can_be_loaded_like_the_running_one() {
 #[tokio::test]
 async fn json_is_one_line_with_one_object_that_says_who_answered() {
     let site = Site::open(Sample::default()).await;
-    for view in VIEWS {
+    for &view in VIEWS {
         let page = site.show(&format!("{view} --json")).await.unwrap();
         assert_eq!(page.err, "");
         assert_eq!(page.out.matches('\n').count(), 1, "{view}: {}", page.out);

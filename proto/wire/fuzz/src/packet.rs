@@ -14,7 +14,7 @@ pub fn run(data: &[u8]) {
         vlan_tags(&[macs, &[0x81, 0], rest].concat());
     }
     let mut data = data;
-    let mut tail = data
+    let tail = data
         .split_off(data.len().saturating_sub(36)..)
         .unwrap_or_default();
     let mut frame = data.to_vec();
@@ -29,6 +29,11 @@ pub fn run(data: &[u8]) {
     answers(&frame, &packet);
     as_page(&frame, &packet);
     assert!(!wire::membership::is_query(&frame, &packet) || packet.ttl == 1);
+    rewrites(frame, packet, tail);
+}
+
+/// Translates the packet to the endpoints in `tail`, and back.
+fn rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
     let Some(src) = endpoint(&mut tail, packet.src) else {
         return;
     };
