@@ -18,6 +18,7 @@ EVERYBODY = READ | ORDER | {"viewer"}
 ONLY = {
     **{("GET", f"/config{it}"): READ for it in ["", "/compare", "/history", "/running", "/schema"]},
     ("POST", "/config/preview"): READ,
+    **{it: READ for it in [("POST", "/trace"), ("GET", "/services"), ("GET", "/tenants")]},
     **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
     **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace"]},
     **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket"]},

@@ -193,7 +193,12 @@ impl Shard {
     )]
     fn run_counted(
         &mut self,
-        input: InputFrame<'_>,
+        InputFrame {
+            ingress,
+            frame,
+            offload,
+            stage,
+        }: InputFrame<'_>,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
         let mut pipeline = Pipeline {
@@ -202,14 +207,15 @@ impl Shard {
             out,
         };
         let result = pipeline.run(InputFrame {
-            frame: &mut *input.frame,
-            ..input
+            ingress,
+            frame,
+            offload,
+            stage,
         });
         self.state.evict_offloaded(out);
         if let Err(reason) = result {
             self.env.counters.drops.count(reason);
-            self.env
-                .log_dropped_frame(input.ingress, input.frame, reason);
+            self.env.log_dropped_frame(ingress, frame, reason);
         }
         result
     }

@@ -19,8 +19,9 @@ use crate::TANDEM;
 use seeded::trace_agrees_with_1000_real_flows;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(one_command_names_each_of_five_faults),
-    case!(trace_agrees_with_1000_real_flows),
+    case!(one_command_names_faults_of_policy_and_routing),
+    case!(one_command_names_exhausted_nat).slow(),
+    case!(trace_agrees_with_1000_real_flows).slow(),
     case!(deleted_sessions_stay_deleted_after_a_failover),
 ];
 
@@ -46,8 +47,8 @@ fn prints(pair: &Pair, side: Side, line: &str, exit: i32, expected: &[&str]) -> 
     printed.is(exit, expected)
 }
 
-fn one_command_names_each_of_five_faults(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM, FAULTS)?;
+fn one_command_names_faults_of_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM, FAULTS)?;
     pair.configure(active, &["router pair routing default-instance static-route 198.51.100.0/25 1 next-hop 203.0.113.77"])?;
     let client = udp(&pair.network.client, CLIENT.into())?;
     for (target, reason, cause) in [
@@ -83,10 +84,8 @@ fn one_command_names_each_of_five_faults(sandbox: &Sandbox) -> Result<()> {
         let view = format!("drops recent --address {target} --reason {reason}");
         wait::until(&view, || pair.list(active, &view, "drops").map(Some))?;
     }
-    drop(client);
     check_views(&pair, active)?;
-    check_candidate(&pair, active)?;
-    check_exhaustion(&mut pair, active)
+    check_candidate(&pair, active)
 }
 
 fn check_views(pair: &Pair, active: Side) -> Result<()> {
@@ -123,28 +122,31 @@ fn check_candidate(pair: &Pair, active: Side) -> Result<()> {
         .is(0, &["leaves by wan", "access-denied"])
 }
 
-fn check_exhaustion(pair: &mut Pair, active: Side) -> Result<()> {
+fn one_command_names_exhausted_nat(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM, FAULTS)?;
+    // Resolves the next hop.
+    pair.trace(active, "192.0.2.100 203.0.113.10", None)?;
     // The rest needs no quorum, and is faster without replication.
     pair.kill(Member::Node(active.other()))?;
     pair.kill(Member::Witness)?;
-    exhaust_nat(pair, active)?;
+    exhaust_nat(&pair, active)?;
     let cause = "203.0.113.1 has no free port for UDP 203.0.113.10:53";
     prints(
-        pair,
+        &pair,
         active,
         "trace 192.0.2.100:999 203.0.113.10:53 --protocol udp",
         0,
         &["nat-exhausted", cause],
     )?;
     prints(
-        pair,
+        &pair,
         active,
         "trace 192.0.2.100:999 203.0.113.10:54 --protocol udp",
         0,
         &["leaves by wan"],
     )?;
     prints(
-        pair,
+        &pair,
         active,
         "delete sessions --port 2000",
         6,

@@ -3,6 +3,7 @@
 //! `ops/cli/tests` includes this file too, so that client and server tests use the same data.
 
 mod dhcp;
+mod flows;
 mod management;
 mod members;
 mod multicast;
@@ -49,6 +50,10 @@ impl Default for Sample {
 }
 
 impl Node for Sample {
+    fn flows_port(&self) -> Option<&dyn ops::FlowsPort> {
+        Some(self)
+    }
+
     fn members_port(&self) -> Option<&dyn ops::MembersPort> {
         Some(self)
     }

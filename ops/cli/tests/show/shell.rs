@@ -34,6 +34,19 @@ async fn alarms_events_and_histories_have_their_pages() {
 }
 
 #[tokio::test]
+async fn flows_are_traced_counted_and_deleted() {
+    let lines = "
+        trace 192.0.2.100 203.0.113.10 port 443
+        trace 192.0.2.100:5353 203.0.113.10:53 protocol udp candidate
+        show drops recent
+        show service
+        show tenant
+        show sessions records
+        delete sessions service web";
+    assert_transcript("shell_flows", lines).await;
+}
+
+#[tokio::test]
 async fn a_candidate_is_walked_edited_and_compared() {
     let lines = "
         config
