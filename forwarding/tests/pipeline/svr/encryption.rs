@@ -148,7 +148,7 @@ fn no_key_and_counter_repeat_across_takeover_dual_active_and_restart() {
         std::mem::swap(&mut world.branch, &mut other);
     }
     for restart in [World::restart_hub, |it: &mut World| {
-        drop(it.replace_branch("branch", 1))
+        it.replace_branch("branch", 1);
     }] {
         restart(&mut world);
         world.run(1_500);

@@ -70,8 +70,8 @@ fn keepalives_refresh_a_nat_binding_but_not_the_session() {
         let keepalive = Some(Duration::from_secs(2));
         let mut world = World::new(Sites {
             has_nat,
-            payload_secrets,
             keepalive,
+            payload_secrets,
             ..Sites::default()
         });
         let seen = key(&only(world.ask(client().udp(40_000, 5_060, b"?")))).src;
