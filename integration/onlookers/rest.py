@@ -18,6 +18,8 @@ EVERYBODY = READ | ORDER | {"viewer"}
 ONLY = {
     **{("GET", f"/config{it}"): READ for it in ["", "/compare", "/history", "/running", "/schema"]},
     ("POST", "/config/preview"): READ,
+    **{("POST", it): {"admin"} for it in ["/capture", "/capture/read"]},
+    ("POST", "/system/support-bundle"): READ,
     **{it: READ for it in [("POST", "/trace"), ("GET", "/services"), ("GET", "/tenants")]},
     **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
     **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace"]},
