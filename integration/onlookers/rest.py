@@ -18,7 +18,7 @@ EVERYBODY = READ | ORDER | {"viewer"}
 ONLY = {
     **{("GET", f"/config{it}"): READ for it in ["", "/compare", "/history", "/running", "/schema"]},
     ("POST", "/config/preview"): READ,
-    **{("POST", it): {"admin"} for it in ["/capture", "/capture/read"]},
+    **{("POST", it): {"admin"} for it in ["/capture", "/capture/read", "/service-ping"]},
     ("POST", "/system/support-bundle"): READ,
     **{it: READ for it in [("POST", "/trace"), ("GET", "/services"), ("GET", "/tenants")]},
     **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
