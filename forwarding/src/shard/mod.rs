@@ -187,10 +187,7 @@ impl Shard {
     }
 
     /// The same for a frame that was counted when it came first.
-    #[expect(
-        clippy::needless_pass_by_value,
-        reason = "the value holds the exclusive borrow of the frame"
-    )]
+
     fn run_counted(
         &mut self,
         InputFrame {
