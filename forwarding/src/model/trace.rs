@@ -42,7 +42,12 @@ pub enum TraceRoute {
     /// A FIB entry.
     Fib(ipnet::IpNet, fib::Origin),
     /// A path to this SVR peer.
-    Peer(Name),
+    Peer {
+        /// The other router.
+        name: Name,
+        /// The service has a `security`.
+        is_encrypted: bool,
+    },
     /// The service has no service-route for this tenant and address family that resolves.
     Undelivered,
 }

@@ -37,7 +37,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return;
         }
         let scratch = &mut self.state.scratch;
-        if build::icmp_error(scratch, packet.frame, &packet.ip, cause, source).is_ok() {
+        if build::icmp_error(scratch, packet.frame, &packet.ip, cause, source).is_ok()
+            && !env.take_own_ping_error(scratch)
+        {
             self.send_own(interface);
         }
     }

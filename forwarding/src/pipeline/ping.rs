@@ -1,7 +1,8 @@
 //! Takes the responses to ping, service-ping and traceroute out of the pipeline.
 
 use types::FlowKey;
-use wire::Payload;
+use wire::packet::{IpPacket, parse};
+use wire::{Frame, Payload};
 
 use super::{Packet, flow_of};
 use crate::diagnostics::echo::{EchoResponse, PING_ID};
@@ -33,7 +34,15 @@ impl Env {
         reply: &FlowKey,
         offset: usize,
     ) -> bool {
-        let ip = &packet.ip;
+        self.answer_ping(packet.frame, &packet.ip, reply, offset)
+    }
+
+    /// Consumes an ICMP error that the router itself has built, if it refers to a service-ping.
+    pub(super) fn take_own_ping_error(&self, frame: &[u8]) -> bool {
+        matches!(parse(frame), Ok(Frame::Ip(ip)) if self.answer_ping(frame, &ip, &flow_of(&ip), 0))
+    }
+
+    fn answer_ping(&self, frame: &[u8], ip: &IpPacket, reply: &FlowKey, offset: usize) -> bool {
         if !is_ping_reply(reply) || ip.is_later_fragment() {
             return false;
         }
@@ -41,10 +50,10 @@ impl Env {
             (
                 ip.src,
                 Some(error.kind),
-                packet.frame.get(error.embedded.layout.l4..),
+                frame.get(error.embedded.layout.l4..),
             )
         } else {
-            (reply.src.ip, None, ip.split(packet.frame).1.get(offset..))
+            (reply.src.ip, None, ip.split(frame).1.get(offset..))
         };
         let Some(&[.., high, low]) = message.and_then(<[u8]>::first_chunk::<8>) else {
             return false;

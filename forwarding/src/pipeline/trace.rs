@@ -88,7 +88,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             trace.route = self.env.trace_route(&decision.verdict, &key, Some(session));
         }
         if let Some(peered) = session.peered() {
-            trace.route = Some(TraceRoute::Peer(peered.peering.peer.clone()));
+            trace.route = Some(TraceRoute::Peer {
+                name: peered.peering.peer.clone(),
+                is_encrypted: peered.peering.encrypted,
+            });
         } else {
             trace.nat_source = (leaving.src != key.src).then_some(leaving.src.ip);
             trace.nat_destination = (leaving.dst != key.dst).then_some(leaving.dst);
@@ -127,13 +130,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Err(DropReason::UnsupportedProtocol);
             }
             self.trace_limits(key)?;
-            let wiring = self.wire_to_peer(
-                interface,
-                key,
-                preference,
-                self.encrypts(decision.verdict.service),
-            )?;
-            trace.route = wiring.peering.map(|it| TraceRoute::Peer(it.peer.clone()));
+            let is_encrypted = self.encrypts(decision.verdict.service);
+            let wiring = self.wire_to_peer(interface, key, preference, is_encrypted)?;
+            trace.route = wiring.peering.map(|it| TraceRoute::Peer {
+                name: it.peer.clone(),
+                is_encrypted,
+            });
             return Ok((wiring.hops.forward, true));
         }
         trace.route = env.trace_route(&decision.verdict, key, None);

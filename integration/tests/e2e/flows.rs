@@ -205,6 +205,13 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
     let [mut first, mut second, mut kept] = [open()?, open()?, open()?];
     pair.copied(3)?;
     prints(&pair, active, "delete sessions", 5, &["--force"])?;
+    prints(
+        &pair,
+        active,
+        "delete sessions --service typo",
+        1,
+        &["no service"],
+    )?;
     let [one, two] = [first.1.local_addr()?.port(), second.1.local_addr()?.port()];
     prints(
         &pair,

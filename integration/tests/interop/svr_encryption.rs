@@ -191,7 +191,12 @@ fn survive_failures(mut peers: Peers) -> Result<()> {
     peers
         .branch
         .tell(peers.active, &["shell", &ping])?
-        .is(0, &["4 received"])?;
+        .is(0, &["encrypted", "4 received"])?;
+    let too_big = format!("service-ping {FILES} --tenant lan -c 1 --size 1472 --set-df-bit");
+    peers
+        .branch
+        .tell(peers.active, &too_big.split(' ').collect::<Vec<_>>())?
+        .is(1, &["mtu="])?;
     let mut downloads = peers.downloads(20)?;
     let (mut near, mut far) = peers.connect(FILES.into())?;
     peers.branch.copied(21)?;

@@ -24,12 +24,11 @@ pub(super) async fn find(site: &Site, check: &mut Check<'_>) -> Option<Process> 
         .and_then(|it| it.peer_cred())
     {
         Ok(peer) => return Some(Process(peer.pid().unwrap_or(0))),
-        Err(error)
-            if matches!(
-                error.kind(),
-                ErrorKind::NotFound | ErrorKind::ConnectionRefused
-            ) =>
-        {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => check.warn(
+            "the node has stopped without removing its socket",
+            "read 'journalctl -u tandem', then run 'systemctl start tandem'",
+        ),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
             check.skip("the node is not running");
         }
         Err(error) => check.error(

@@ -86,7 +86,11 @@ fn route(route: &TraceRoute) -> Option<String> {
     match route {
         TraceRoute::Service(name) => Some(format!("service-route {name}")),
         TraceRoute::Fib(prefix, origin) => Some(format!("{prefix} ({})", origin.as_str())),
-        TraceRoute::Peer(name) => Some(format!("peer {name}")),
+        TraceRoute::Peer {
+            name,
+            is_encrypted: true,
+        } => Some(format!("peer {name}, encrypted")),
+        TraceRoute::Peer { name, .. } => Some(format!("peer {name}")),
         TraceRoute::Undelivered => None,
     }
 }
@@ -191,7 +195,7 @@ fn notes(trace: &Trace, is_candidate: bool) -> Vec<String> {
             "Only the peer paths of the running configuration are known.",
         ),
         (
-            matches!(trace.route, Some(TraceRoute::Peer(_))),
+            matches!(trace.route, Some(TraceRoute::Peer { .. })),
             "The peer applies its own policy and routes.",
         ),
     ];

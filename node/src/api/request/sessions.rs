@@ -28,6 +28,20 @@ pub(crate) async fn delete_sessions(
         .sessions()
         .list(|it| pending.extend(filter.admits(&it.record).then_some(it.record.id)));
     listed.await.map_err(stopped)?;
+    // Sessions can outlive their service's name, so only an empty result is checked.
+    if pending.is_empty()
+        && let Some(name) = &filter.service
+        && view
+            .valid()
+            .authority()
+            .services
+            .iter()
+            .all(|it| it.name != *name)
+    {
+        return Err(ApiError::Refused {
+            reason: format!("there is no service '{name}'"),
+        });
+    }
     let (mut reply, mut deadline) = (DeleteSessionsReply::default(), view.clock.now() + TIMEOUT);
     while !pending.is_empty() && reply.warning.is_none() {
         let local = view
