@@ -81,7 +81,10 @@ fn a_service_keeps_a_policy_that_protects_payload() {
     let import = with(&["service out security payroll"]);
     assert_contains(
         &import,
-        &["security payroll exit", "security payroll key 1 secret"],
+        &[
+            "0.0.0.0/0 security payroll",
+            "security payroll key 1 secret",
+        ],
     );
     assert!(subjects(&import, Security).is_empty());
     assert_eq!(subjects(&import, Supply).len(), VALUES.len() + 1);

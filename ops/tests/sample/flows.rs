@@ -6,7 +6,7 @@ use proto::ops::{
     SessionRecordsReply, TenantHits, TenantsReply, TraceReply,
 };
 
-fn ready<'a, T: Send + 'a>(reply: T) -> Answer<'a, T> {
+pub(super) fn ready<'a, T: Send + 'a>(reply: T) -> Answer<'a, T> {
     Box::pin(std::future::ready(Ok(reply)))
 }
 

@@ -3,6 +3,7 @@
 //! `ops/cli/tests` includes this file too, so that client and server tests use the same data.
 
 mod dhcp;
+mod diagnostics;
 mod flows;
 mod management;
 mod members;
@@ -50,6 +51,10 @@ impl Default for Sample {
 }
 
 impl Node for Sample {
+    fn diagnostics_port(&self) -> Option<&dyn ops::DiagnosticsPort> {
+        Some(self)
+    }
+
     fn flows_port(&self) -> Option<&dyn ops::FlowsPort> {
         Some(self)
     }

@@ -65,6 +65,8 @@ fn no_node_offloads_an_encrypted_session() {
         assert!((0..10).all(|_| world.works(PORT, seen)));
         let active = [world.branch.offloaded(), world.hub.offloaded()];
         world.replace_branch("branch", 2);
+        // The new node's clock is ahead, so it needs a hello to set its replay horizon.
+        world.run(60);
         assert!((0..10).all(|_| world.works(PORT, seen)));
         for flows in active.into_iter().chain([world.branch.offloaded()]) {
             assert_eq!(flows.is_empty(), !world.sites.payload_secrets.is_empty());
@@ -147,8 +149,13 @@ fn no_key_and_counter_repeat_across_takeover_dual_active_and_restart() {
         capture(&mut world);
         std::mem::swap(&mut world.branch, &mut other);
     }
+    world.run(100);
     for restart in [World::restart_hub, |it: &mut World| {
         it.replace_branch("branch", 1);
+        // A node asks for lost sessions only once its own table is complete.
+        it.branch
+            .shared
+            .cover(types::GroupId::First, types::Coverage::Complete);
     }] {
         restart(&mut world);
         world.run(1_500);

@@ -47,6 +47,24 @@ async fn flows_are_traced_counted_and_deleted() {
 }
 
 #[tokio::test]
+async fn diagnostics_and_multicast_have_their_pages() {
+    let lines = "
+        ping 203.0.113.10 count 1
+        service-ping 203.0.113.10 tenant staff count 1
+        traceroute 203.0.113.10
+        capture -w FOLDER/a.pcapng
+        support-bundle FOLDER/a.tar.gz
+        save tech-support-info FOLDER/b.tar.gz
+        request routing clear-arp
+        request routing clear-bgp 203.0.113.10
+        show system utilization detail | first 4
+        show igmp
+        show pim
+        show mroute";
+    assert_transcript("shell_diagnostics", lines).await;
+}
+
+#[tokio::test]
 async fn a_candidate_is_walked_edited_and_compared() {
     let lines = "
         config

@@ -180,5 +180,5 @@ async fn peers_show_each_path_and_the_sessions_on_them() {
 
 #[tokio::test]
 async fn service_paths_show_their_state_and_probes() {
-    assert_page("service_path", "service-path").await;
+    assert_page("service-path", "service_path").await;
 }
