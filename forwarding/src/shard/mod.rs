@@ -187,7 +187,6 @@ impl Shard {
     }
 
     /// The same for a frame that was counted when it came first.
-
     fn run_counted(
         &mut self,
         InputFrame {

@@ -249,6 +249,8 @@ fn without_the_process_no_packet_passes_and_no_kernel_answers(sandbox: &Sandbox)
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
     while ears.next().is_some() {}
     said.send(b"is the kernel there?")?;
+    // The fast path forwards the offloaded connection until its fence expires.
+    stays_silent(&heard, Duration::from_secs(1))?;
     client.write_all(b"still there?")?;
     stays_silent(&heard, A_MOMENT)?;
     let told = ears.next();

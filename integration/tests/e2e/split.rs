@@ -243,10 +243,11 @@ fn bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan(sandbox: &Sandbox) ->
     sessions_up(&pair, 2)?;
     pair.verdict(first, "protected")?;
 
-    wait::until("the gap to be that of BFD", || {
+    // Liveness probes detect a dead node before BFD does. BFD detects the hung one below.
+    wait::until("the gap of the liveness probes", || {
         let explained = pair.show(first, "ha explain")?;
         let gap = explained.pointer("/consequences/0/gap_ms");
-        ensure!(gap == Some(&400.into()), "{explained}");
+        ensure!(gap == Some(&225.into()), "{explained}");
         Ok(Some(()))
     })?;
 
