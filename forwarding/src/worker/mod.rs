@@ -316,20 +316,27 @@ impl Worker {
         count
     }
 
-    /// First packets that had to let others go before, so many at most.
+    /// Processes up to `most` queued first packets. Expired ones do not count: otherwise a flood would keep the queue
+    /// so long that every packet expires.
     fn open_sessions(&mut self, most: usize) -> bool {
-        let mut opened = 0;
+        let (mut opened, mut expired) = (0, 0);
         while opened < most
+            && expired < 2 * BATCH
             && let Some(mut input) = self.shard.next_first()
         {
             let ingress = input.ingress;
-            if self.shard.process_first(&mut input, &mut self.io).is_err() {
+            let result = self.shard.process_first(&mut input, &mut self.io);
+            if result.is_err() {
                 self.io.count_rx_drop(ingress);
             }
             self.io.give_back(input.frame);
-            opened += 1;
+            if result == Err(DropReason::QueueTimeout) {
+                expired += 1;
+            } else {
+                opened += 1;
+            }
         }
-        opened > 0
+        opened + expired > 0
     }
 
     fn run_timers(&mut self, now: Instant) -> bool {

@@ -115,10 +115,14 @@ fn a_flooding_host_starves_no_other(sandbox: &Sandbox) -> Result<()> {
     let (client, is_over, begun) = (&pair.network.client, AtomicBool::new(false), wait::now());
     let epoch = integration::reply::word(&pair.show(active, "ha")?, "epoch");
     let flood = || -> Result<()> {
-        for _ in (0..10_000_000)
+        for number in (0..10_000_000)
             .take_while(|_| !is_over.load(Relaxed) && wait::now() < begun + wait::WAIT_TIMEOUT)
         {
             UdpSocket::bind((CLIENT, 0))?.send_to(b"x", (ends(0).1, 53))?;
+            // A faster flood overruns the socket of a debug build, and the kernel then drops any host's packets.
+            if number % 6 == 0 {
+                thread::sleep(Duration::from_millis(1));
+            }
         }
         Ok(())
     };
