@@ -50,14 +50,17 @@ impl Pair {
         Ok(records)
     }
 
-    /// Waits until both nodes have all of `records`. A record may have gained keys.
+    /// Waits until both nodes have all of `records`. A record may have gained keys, and an event its revision.
     pub fn has_records(&self, records: &[Value]) -> Result<()> {
         wait::until_true("the stored records", || {
             for side in Side::BOTH {
                 let found = self.stored_records(side)?;
                 for record in records.iter().filter_map(Value::as_object) {
-                    let matches =
-                        |it: &Value| record.iter().all(|(key, value)| it.get(key) == Some(value));
+                    let matches = |it: &Value| {
+                        record.iter().all(|(key, value)| {
+                            (key == "revision" && value.is_null()) || it.get(key) == Some(value)
+                        })
+                    };
                     ensure!(
                         found.iter().any(matches),
                         "node {} lacks {record:?}",
