@@ -98,6 +98,14 @@ fn find(received: &Received, words: &[&str]) -> Result<String> {
     })
 }
 
+fn value(record: &str, key: &str) -> Result<String> {
+    record
+        .split(' ')
+        .find_map(|it| it.strip_prefix(key))
+        .map(str::to_owned)
+        .context("a missing field")
+}
+
 fn enable(pair: &Pair, active: Side, lines: &str) -> Result<()> {
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
     pair.configure(active, &lines.lines().collect::<Vec<_>>())?;
@@ -141,40 +149,16 @@ fn records_name_the_user_of_a_port_across_a_failover(sandbox: &Sandbox) -> Resul
             "tenant=\"lan\" service=\"internet\"",
         ],
     )?;
-    let value = |record: &str, key: &str| {
-        record
-            .split(' ')
-            .find_map(|it| it.strip_prefix(key))
-            .map(str::to_owned)
-            .context("a missing field")
-    };
+
     let (id, opened) = (value(&start, "id=")?, value(&start, "start=")?);
-    find(
-        &syslog,
-        &[
-            "event=denial",
-            "dst=203.0.113.20",
-            "rule=\"deny by default\"",
-        ],
-    )?;
-    find(
-        &otlp,
-        &["tandem.session.start", &id, "tandem.nat.source.port"],
-    )?;
-    find(&otlp, &["tandem.session.denial", "deny by default"])?;
+    find_start_and_denial(&syslog, &otlp, &id)?;
 
     pair.copied(2)?;
     pair.fail(active)?;
     let host = format!(" {}.pair ", active.other().name());
     find(&syslog, &["event=takeover", &host, &id, &user, &port])?;
     bulk(&mut client, &mut server)?;
-    pair.configure(
-        active.other(),
-        &[
-            "router pair sessions tcp-time-wait-timeout 1000",
-            "router pair sessions tcp-closing-timeout 1000",
-        ],
-    )?;
+    shorten_timeouts(&pair, active.other())?;
     drop((client, server));
     let end = find(
         &syslog,
@@ -194,11 +178,7 @@ fn records_name_the_user_of_a_port_across_a_failover(sandbox: &Sandbox) -> Resul
     find(&syslog, &["event=end", "reason=deleted"])?;
     find(&otlp, &["tandem.session.end", &id, &opened])?;
     let lines = syslog.lock().concat();
-    println!("{lines}");
-    ensure!(
-        lines.matches(&id).count() == 3,
-        "the session has duplicate records"
-    );
+    ensure!(lines.matches(&id).count() == 3, "{lines}");
     decode(&capture, inside, outside)
 }
 
@@ -312,5 +292,33 @@ fn open_sessions(pair: &Pair) -> Result<()> {
             receive(server).context("a first packet was lost")?;
         }
     }
+    Ok(())
+}
+
+fn find_start_and_denial(syslog: &Received, otlp: &Received, id: &str) -> Result<()> {
+    find(
+        syslog,
+        &[
+            "event=denial",
+            "dst=203.0.113.20",
+            "rule=\"deny by default\"",
+        ],
+    )?;
+    find(
+        otlp,
+        &["tandem.session.start", id, "tandem.nat.source.port"],
+    )?;
+    find(otlp, &["tandem.session.denial", "deny by default"])?;
+    Ok(())
+}
+
+fn shorten_timeouts(pair: &Pair, side: Side) -> Result<()> {
+    pair.configure(
+        side,
+        &[
+            "router pair sessions tcp-time-wait-timeout 1000",
+            "router pair sessions tcp-closing-timeout 1000",
+        ],
+    )?;
     Ok(())
 }

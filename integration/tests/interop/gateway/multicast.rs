@@ -195,15 +195,7 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
 
 fn denied_senders_and_receivers_get_nothing(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = start(sandbox)?;
-    pair.configure(
-        active,
-        &[
-            "service closed address 233.252.0.128/26",
-            "service closed address ff3e::db8:1:0/112",
-            "service closed scope public",
-            "service closed access-policy lan permission deny",
-        ],
-    )?;
+    add_closed_service(&pair, active)?;
     start_lan_probe(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
     // The bridge delivers every stream to the router, so that only the policy can stop it.
@@ -293,4 +285,17 @@ fn older_versions_are_proxied_with_a_group_on_each_node(sandbox: &Sandbox) -> Re
     drop(receivers);
     lan_falls_silent(&pair)?;
     is_joined_upstream(&pair, 0)
+}
+
+fn add_closed_service(pair: &Pair, active: Side) -> Result<()> {
+    pair.configure(
+        active,
+        &[
+            "service closed address 233.252.0.128/26",
+            "service closed address ff3e::db8:1:0/112",
+            "service closed scope public",
+            "service closed access-policy lan permission deny",
+        ],
+    )?;
+    Ok(())
 }

@@ -93,34 +93,7 @@ pub(super) fn rest_calls_follow_roles_and_the_bundle_has_no_secret(
     post(&pair, "capture/read", &empty, "403")?;
 
     commit("access-management api-key k scope config-write")?;
-    let id = word(
-        &post(
-            &pair,
-            "capture",
-            &json!({ "filter": "icmp", "count": 2 }),
-            "200",
-        )?,
-        "id",
-    );
-    post(&pair, "ping", &ping, "200")?;
-    wait::until_true("the request and the reply", || {
-        Ok(word(
-            &post(&pair, "capture/read", &json!({ "id": id }), "200")?,
-            "ended_by",
-        ) == "count")
-    })?;
-    let audited = [
-        "StartCapture count=2",
-        "icmp",
-        "Ping count=1",
-        "CreateSupportBundle",
-        "not authorized",
-    ];
-    wait::until_true("the audit records", || {
-        pair.tell(Side::A, &["show", "events", "audit", "--json"])?
-            .is(0, &audited)
-            .map(|()| true)
-    })?;
+    capture_and_check_audit(&pair, &ping)?;
     check_bundle(&pair)
 }
 
@@ -143,5 +116,37 @@ fn check_bundle(pair: &Pair) -> Result<()> {
     for secret in [KEY, KEY_HASH, SECRET, "PRIVATE KEY"] {
         ensure!(!text.contains(secret), "the bundle contains {secret}");
     }
+    Ok(())
+}
+
+fn capture_and_check_audit(pair: &Pair, ping: &Value) -> Result<()> {
+    let id = word(
+        &post(
+            pair,
+            "capture",
+            &json!({ "filter": "icmp", "count": 2 }),
+            "200",
+        )?,
+        "id",
+    );
+    post(pair, "ping", ping, "200")?;
+    wait::until_true("the request and the reply", || {
+        Ok(word(
+            &post(pair, "capture/read", &json!({ "id": id }), "200")?,
+            "ended_by",
+        ) == "count")
+    })?;
+    let audited = [
+        "StartCapture count=2",
+        "icmp",
+        "Ping count=1",
+        "CreateSupportBundle",
+        "not authorized",
+    ];
+    wait::until_true("the audit records", || {
+        pair.tell(Side::A, &["show", "events", "audit", "--json"])?
+            .is(0, &audited)
+            .map(|()| true)
+    })?;
     Ok(())
 }

@@ -145,31 +145,7 @@ fn offloaded_flow(sandbox: &Sandbox, level: &str) -> Result<()> {
         "{packets:#?}"
     );
 
-    // Through standard input, because AppArmor limits the files that tcpdump opens.
-    let dump = |file: &str, filter: &str| -> Result<String> {
-        let output = std::process::Command::new("tcpdump")
-            .args(["-ntqer", "-", filter])
-            .stdin(File::open(file)?)
-            .output()?;
-        ensure!(output.status.success(), "{output:?}");
-        Ok(String::from_utf8(output.stdout)?)
-    };
-    let wan = format!("host {WAN_ADDRESS}");
-    for (arguments, filter) in FILTERS
-        .map(|it| (it, it))
-        .into_iter()
-        .chain([("-i wan udp", wan.as_str())])
-    {
-        let capture = Running::start(&pair, active, "part", &format!("-s 64 {arguments}"))?;
-        exchange()?;
-        let part = capture.interrupt()?.ends_with(" 0 lost")?;
-        let (found, expected) = (dump(&part, "")?, dump(&all, filter)?);
-        ensure!(
-            found == expected && (1..200).contains(&found.lines().count()),
-            "{filter}:\n{found}\nexpected:\n{expected}"
-        );
-    }
-    Ok(())
+    filters_match_tcpdump(&pair, active, &all, &exchange)
 }
 
 pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox) -> Result<()> {
@@ -226,5 +202,38 @@ pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox)
     )?
     .did("0 packets captured, 0 lost; ended by duration")?;
     ensure!(decode(&pair, &file)?.is_empty());
+    Ok(())
+}
+
+fn filters_match_tcpdump(
+    pair: &Pair,
+    active: Side,
+    all: &str,
+    exchange: &dyn Fn() -> Result<()>,
+) -> Result<()> {
+    // Through standard input, because AppArmor limits the files that tcpdump opens.
+    let dump = |file: &str, filter: &str| -> Result<String> {
+        let output = std::process::Command::new("tcpdump")
+            .args(["-ntqer", "-", filter])
+            .stdin(File::open(file)?)
+            .output()?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(String::from_utf8(output.stdout)?)
+    };
+    let wan = format!("host {WAN_ADDRESS}");
+    for (arguments, filter) in FILTERS
+        .map(|it| (it, it))
+        .into_iter()
+        .chain([("-i wan udp", wan.as_str())])
+    {
+        let capture = Running::start(pair, active, "part", &format!("-s 64 {arguments}"))?;
+        exchange()?;
+        let part = capture.interrupt()?.ends_with(" 0 lost")?;
+        let (found, expected) = (dump(&part, "")?, dump(all, filter)?);
+        ensure!(
+            found == expected && (1..200).contains(&found.lines().count()),
+            "{filter}:\n{found}\nexpected:\n{expected}"
+        );
+    }
     Ok(())
 }

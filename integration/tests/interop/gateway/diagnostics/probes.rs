@@ -59,36 +59,7 @@ pub(super) fn probes_work_on_both_nodes_and_without_a_quorum(sandbox: &Sandbox) 
     pair.configure(active, &DENY)?;
     pair.configure(active, &["router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 203.0.113.10"])?;
     pair.both_run_the_same()?;
-    for (line, exit, words) in PINGS {
-        expect(
-            &pair,
-            active,
-            &format!("{line} --interval 10ms --timeout 10"),
-            *exit,
-            words,
-        )?;
-    }
-    expect(
-        &pair,
-        active,
-        "ping 203.0.113.99 -c 1 --timeout 0.1",
-        1,
-        &["neighbor-unreachable"],
-    )?;
-    expect(
-        &pair,
-        active,
-        "traceroute 198.51.100.2",
-        0,
-        &["1  203.0.113.10 ", "2  198.51.100.2 "],
-    )?;
-    expect(
-        &pair,
-        active,
-        "traceroute 198.51.100.201 -m 2 -w 0.1",
-        1,
-        &["2  *  *  *"],
-    )?;
+    probes_of_the_active_node(&pair, active)?;
     let ping = "ping 203.0.113.10 -c 1 --timeout 10";
     expect(
         &pair,
@@ -150,5 +121,39 @@ fn clear_arp_finds_a_new_mac_address(pair: &Pair, active: Side) -> Result<()> {
     )?;
     exchange()?;
     ensure!(pair.show(active, "neighbors")?.to_string().contains(MAC));
+    Ok(())
+}
+
+fn probes_of_the_active_node(pair: &Pair, active: Side) -> Result<()> {
+    for (line, exit, words) in PINGS {
+        expect(
+            pair,
+            active,
+            &format!("{line} --interval 10ms --timeout 10"),
+            *exit,
+            words,
+        )?;
+    }
+    expect(
+        pair,
+        active,
+        "ping 203.0.113.99 -c 1 --timeout 0.1",
+        1,
+        &["neighbor-unreachable"],
+    )?;
+    expect(
+        pair,
+        active,
+        "traceroute 198.51.100.2",
+        0,
+        &["1  203.0.113.10 ", "2  198.51.100.2 "],
+    )?;
+    expect(
+        pair,
+        active,
+        "traceroute 198.51.100.201 -m 2 -w 0.1",
+        1,
+        &["2  *  *  *"],
+    )?;
     Ok(())
 }

@@ -41,25 +41,7 @@ fn write(path: &str, text: &str) -> Result<()> {
 
 pub(super) fn the_wireguard_recipe_survives_a_node_failure(sandbox: &Sandbox) -> Result<()> {
     private_run_directory()?;
-    let (gateway, laptop) = (key_pair()?, key_pair()?);
-    // The nodes share a file system here, so their tunnels need different names.
-    for path in ["/run/wga.conf", "/run/wgb.conf"] {
-        write(
-            path,
-            &block("ini")?
-                .replace("GATEWAY_PRIVATE_KEY", &gateway.0)
-                .replace("CLIENT_PUBLIC_KEY", &laptop.1),
-        )?;
-    }
-    write("/run/wireguard-hook", block("sh")?)?;
-    write(
-        "/run/laptop.conf",
-        &format!(
-            "[Interface]\nPrivateKey = {}\nAddress = 198.19.1.2/32\nMTU = 1420\n\
-         [Peer]\nPublicKey = {}\nEndpoint = {WAN_ADDRESS}:51820\nAllowedIPs = {CLIENT}/32\n",
-            laptop.0, gateway.1
-        ),
-    )?;
+    write_files()?;
     let hook = block("toml")?
         .replace("/etc/tandem", "/run")
         .replace("/etc/wireguard/wg0", "/run/wg{node}");
@@ -107,5 +89,28 @@ pub(super) fn the_wireguard_recipe_survives_a_node_failure(sandbox: &Sandbox) ->
     pair.terminate(survivor)?;
     let links = run(pair.host(survivor), "ip -br link")?;
     ensure!(!links.contains("host0"), "{links}");
+    Ok(())
+}
+
+fn write_files() -> Result<()> {
+    let (gateway, laptop) = (key_pair()?, key_pair()?);
+    // The nodes share a file system here, so their tunnels need different names.
+    for path in ["/run/wga.conf", "/run/wgb.conf"] {
+        write(
+            path,
+            &block("ini")?
+                .replace("GATEWAY_PRIVATE_KEY", &gateway.0)
+                .replace("CLIENT_PUBLIC_KEY", &laptop.1),
+        )?;
+    }
+    write("/run/wireguard-hook", block("sh")?)?;
+    write(
+        "/run/laptop.conf",
+        &format!(
+            "[Interface]\nPrivateKey = {}\nAddress = 198.19.1.2/32\nMTU = 1420\n\
+         [Peer]\nPublicKey = {}\nEndpoint = {WAN_ADDRESS}:51820\nAllowedIPs = {CLIENT}/32\n",
+            laptop.0, gateway.1
+        ),
+    )?;
     Ok(())
 }
