@@ -62,14 +62,14 @@ fn a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back(
     }
     let last = 3 + MANY;
 
-    // It holds VRRP settings that a running node cannot change, and says so.
+    // The commit reports the impact of a VRRP change.
     let slower = text.replace("advertisement-interval  100", "advertisement-interval  120");
     ensure!(slower != text, "the site has no such interval");
     let output = commit(&pair, active, &slower, &[])?;
     let page = String::from_utf8(output.stdout)?;
     ensure!(output.status.success(), "{page}");
     let committed = format!("Configuration {last} is committed, based on {}", last - 1);
-    for words in [&*committed, "VRRP", "No --base was given"] {
+    for words in [&*committed, "impact: failover", "No --base was given"] {
         ensure!(page.contains(words), "{words}: {page}");
     }
 

@@ -179,7 +179,7 @@ fn what_a_machine_has_against_the_configuration_is_said(sandbox: &Sandbox) -> Re
         &format!("{LAN_GATEWAY} is also configured in the kernel on network device 'lo'"),
     )?;
 
-    // A family that goes is a virtual router that goes, which takes a start. Whoever has its addresses next is not contradicted.
+    // Removing an address family removes its virtual routers at commit.
     let mut is_v6 = false;
     let text = pair.runs(active)?;
     let without_v6 = text.lines().filter(|line| {
@@ -190,23 +190,16 @@ fn what_a_machine_has_against_the_configuration_is_said(sandbox: &Sandbox) -> Re
     });
     let without_v6: Vec<_> = without_v6.collect();
     let answer = pair.commit(active, &without_v6.join("\n"))?;
-    answer.did("VRRP timers, priorities or VRIDs, the shared interfaces")?;
+    answer.did("is committed")?;
     for side in Side::BOTH {
-        says(&pair, &format!("node {}: VRRP timers", side.name()))?;
+        wait::until_true("only IPv4 virtual routers", || {
+            let routers = pair.list(side, "vrrp", "virtual_routers")?;
+            Ok(routers
+                .iter()
+                .all(|it| it.get("family") == Some(&"ipv4".into())))
+        })?;
     }
-    let announced = || -> Result<u64> {
-        let shown = pair.show(active.other(), "vrrp")?;
-        let routers = shown.get("virtual_routers").and_then(Value::as_array);
-        let v6 = routers.into_iter().flatten();
-        let v6 = v6.filter(|router| router.get("family") == Some(&"ipv6".into()));
-        Ok(v6
-            .filter_map(|router| router.get("garps_sent")?.as_u64())
-            .sum())
-    };
-    let before = announced()?;
-    // Nothing is lost by that: the other node has started with the same.
     back_to(&pair, active.other())?;
-    ensure!(announced()? == before, "addresses of others are announced");
     pair.check_running()
 }
 
