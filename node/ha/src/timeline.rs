@@ -132,17 +132,17 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// Begins the film of a takeover; the oldest one is forgotten when there are too many.
-    pub fn took_over(&mut self, mut film: Failover) {
+    /// Begins the timeline of a takeover; the oldest one is forgotten when there are too many.
+    pub fn took_over(&mut self, mut takeover: Failover) {
         if let Some((epoch, at)) = self.early.take()
-            && epoch == film.epoch
+            && epoch == takeover.epoch
         {
-            film.first_packet = Some(at);
+            takeover.first_packet = Some(at);
         }
         if self.films.len() == KEPT {
             self.films.pop_front();
         }
-        self.films.push_back(film);
+        self.films.push_back(takeover);
         self.takeovers += 1;
     }
 
@@ -153,11 +153,16 @@ impl Timeline {
 
     /// The first packet under `epoch` went out at `at`.
     pub fn first_packet(&mut self, epoch: Epoch, at: Instant) {
-        match self.films.iter_mut().find(|film| film.epoch == epoch) {
-            Some(film) if at.saturating_since(film.decided) > FIRST_PACKET_TIMEOUT => {}
+        match self
+            .films
+            .iter_mut()
+            .find(|takeover| takeover.epoch == epoch)
+        {
+            Some(takeover) if at.saturating_since(takeover.decided) > FIRST_PACKET_TIMEOUT => {}
             // Several processors report theirs; the earliest is the one that counts.
-            Some(film) => {
-                film.first_packet = Some(film.first_packet.map_or(at, |known| known.min(at)));
+            Some(takeover) => {
+                takeover.first_packet =
+                    Some(takeover.first_packet.map_or(at, |known| known.min(at)));
             }
             None => self.early = Some((epoch, at)),
         }
@@ -186,7 +191,7 @@ impl Timeline {
 mod tests {
     use super::*;
 
-    fn film(epoch: u64) -> Failover {
+    fn takeover(epoch: u64) -> Failover {
         Failover {
             epoch: Epoch(epoch),
             cause: "peer silent".to_owned(),
@@ -205,9 +210,12 @@ mod tests {
     fn the_earliest_first_packet_counts_whichever_report_comes_first() {
         let mut timeline = Timeline::default();
         timeline.first_packet(Epoch(1), Instant::from_nanos(20));
-        timeline.took_over(film(1));
+        timeline.took_over(takeover(1));
         timeline.first_packet(Epoch(1), Instant::from_nanos(15));
-        let packets: Vec<_> = timeline.films().map(|film| film.first_packet).collect();
+        let packets: Vec<_> = timeline
+            .films()
+            .map(|takeover| takeover.first_packet)
+            .collect();
         assert_eq!(packets, [Some(Instant::from_nanos(15))]);
     }
 
@@ -215,9 +223,9 @@ mod tests {
     fn old_films_make_room() {
         let mut timeline = Timeline::default();
         for epoch in 0..40 {
-            timeline.took_over(film(epoch));
+            timeline.took_over(takeover(epoch));
         }
-        let epochs: Vec<_> = timeline.films().map(|film| film.epoch.0).collect();
+        let epochs: Vec<_> = timeline.films().map(|takeover| takeover.epoch.0).collect();
         assert_eq!(epochs, (8..40).collect::<Vec<_>>());
     }
 }

@@ -172,14 +172,23 @@ fn group_owner(ctx: &NodeView, role: &Role) -> HaGroup {
 fn failovers(ctx: &NodeView) -> Vec<proto::ops::Failover> {
     let mut all = Vec::new();
     for (role, timelines) in ctx.roles.iter().zip(&ctx.timelines) {
-        let told = |film: &Failover| (film.decided, failover_row(ctx, film, ctx.roles.label(role)));
+        let told = |takeover: &Failover| {
+            (
+                takeover.decided,
+                failover_row(ctx, takeover, ctx.roles.label(role)),
+            )
+        };
         all.extend(timelines.borrow().films().map(told));
     }
     all.sort_by_key(|(decided, _)| *decided);
-    all.into_iter().map(|(_, film)| film).collect()
+    all.into_iter().map(|(_, takeover)| takeover).collect()
 }
 
-fn failover_row(ctx: &NodeView, film: &Failover, group: Option<String>) -> proto::ops::Failover {
+fn failover_row(
+    ctx: &NodeView,
+    takeover: &Failover,
+    group: Option<String>,
+) -> proto::ops::Failover {
     let Failover {
         epoch,
         cause,
@@ -188,7 +197,7 @@ fn failover_row(ctx: &NodeView, film: &Failover, group: Option<String>) -> proto
         decided,
         programmed,
         ..
-    } = film;
+    } = takeover;
     let text = |epoch: &Epoch| epoch.to_string();
     proto::ops::Failover {
         epoch: text(epoch),
@@ -197,10 +206,10 @@ fn failover_row(ctx: &NodeView, film: &Failover, group: Option<String>) -> proto
         detected_unix_ns: ctx.unix_string(*detected),
         decided_unix_ns: ctx.unix_string(*decided),
         programmed_unix_ns: ctx.unix_string(*programmed),
-        announced_unix_ns: film.announced.map(|at| ctx.unix_string(at)),
-        first_packet_unix_ns: film.first_packet.map(|at| ctx.unix_string(at)),
-        sessions: film.sessions,
-        outage_us: film.outage().map(micros),
+        announced_unix_ns: takeover.announced.map(|at| ctx.unix_string(at)),
+        first_packet_unix_ns: takeover.first_packet.map(|at| ctx.unix_string(at)),
+        sessions: takeover.sessions,
+        outage_us: takeover.outage().map(micros),
         group,
     }
 }

@@ -19,7 +19,7 @@ use crate::process::format::exact;
 #[rustfmt::skip]
 const PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "forwarding", "total"];
 
-/// What is counted of each takeover that there is a film of.
+/// What is counted of each takeover that there is a timeline of.
 #[derive(Debug)]
 pub(super) struct Counted(BTreeMap<(Name, Epoch), Done>);
 
@@ -56,15 +56,15 @@ impl Counted {
         };
         for (role, timelines) in ctx.view.roles.iter().zip(&ctx.view.timelines) {
             let timelines = timelines.borrow();
-            for (film, reason) in timelines.films().filter_map(|it| Some((it, it.reason?))) {
-                let key = (role.name.clone(), film.epoch);
+            for (takeover, reason) in timelines.films().filter_map(|it| Some((it, it.reason?))) {
+                let key = (role.name.clone(), takeover.epoch);
                 let mut done = before.get(&key).copied().unwrap_or_else(|| {
                     ctx.tally.add(&FAILOVERS, &named(reason), 1.0);
-                    sessions("adopted", film.sessions);
+                    sessions("adopted", takeover.sessions);
                     ctx.tally.time(
                         &OUTAGE,
                         &[(CAUSE, reason.as_str())],
-                        film.outage().unwrap_or_default(),
+                        takeover.outage().unwrap_or_default(),
                     );
                     Done::default()
                 });

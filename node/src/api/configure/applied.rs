@@ -54,7 +54,7 @@ pub(super) async fn await_both(
     }
 }
 
-/// Whether this node has put `revision` in force, or a later one.
+/// Whether this node has applied `revision` or a later one.
 pub(crate) async fn await_running(ctx: &NodeView, revision: Revision) -> bool {
     let mut running = ctx.running.clone();
     let known = await_revision(ctx, revision).await;

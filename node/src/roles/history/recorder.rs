@@ -58,35 +58,35 @@ impl RoleRecorder {
 
     fn awaits_first_packet(&self, now: Instant) -> bool {
         let timeline = self.timelines.borrow();
-        timeline.films().any(|film| !is_whole(film, now))
+        timeline.films().any(|takeover| !is_whole(takeover, now))
     }
 
     /// Everything that can be told by now.
     fn all_that_happened(&mut self, now: Instant) -> Vec<RoleChange> {
         let timeline = self.timelines.borrow_and_update().clone();
-        let taken = timeline.films().filter(|film| is_whole(film, now));
-        let taken = taken.map(|film| self.taken(film));
+        let taken = timeline.films().filter(|takeover| is_whole(takeover, now));
+        let taken = taken.map(|takeover| self.taken(takeover));
         let left = timeline.departures().map(|departure| self.left(departure));
         taken.chain(left).collect()
     }
 
-    fn taken(&self, film: &Failover) -> RoleChange {
-        let before = |at: Instant| micros(film.decided.saturating_since(at));
+    fn taken(&self, takeover: &Failover) -> RoleChange {
+        let before = |at: Instant| micros(takeover.decided.saturating_since(at));
         // A frame may be forwarded before the thread that decided has noted its own time.
-        let after = |at: Instant| micros(at.saturating_since(film.decided));
+        let after = |at: Instant| micros(at.saturating_since(takeover.decided));
         RoleChange {
             group: self.group.clone(),
-            epoch: film.epoch,
+            epoch: takeover.epoch,
             node: self.node,
-            at_unix_ms: self.unix_ms(film.decided),
-            cause: short(&film.cause),
+            at_unix_ms: self.unix_ms(takeover.decided),
+            cause: short(&takeover.cause),
             takeover: Some(TakeoverPhases {
-                last_heard_us: film.last_heard.map(before),
-                detected_us: before(film.detected),
-                programmed_us: after(film.programmed),
-                announced_us: film.announced.map(after),
-                first_packet_us: film.first_packet.map(after),
-                sessions: film.sessions,
+                last_heard_us: takeover.last_heard.map(before),
+                detected_us: before(takeover.detected),
+                programmed_us: after(takeover.programmed),
+                announced_us: takeover.announced.map(after),
+                first_packet_us: takeover.first_packet.map(after),
+                sessions: takeover.sessions,
             }),
         }
     }
@@ -108,8 +108,8 @@ impl RoleRecorder {
 }
 
 /// Whether nothing more is to come, or not soon.
-fn is_whole(film: &Failover, now: Instant) -> bool {
-    film.first_packet.is_some() || now - film.decided >= FIRST_PACKET_TIMEOUT
+fn is_whole(takeover: &Failover, now: Instant) -> bool {
+    takeover.first_packet.is_some() || now - takeover.decided >= FIRST_PACKET_TIMEOUT
 }
 
 /// Longer causes are no records.

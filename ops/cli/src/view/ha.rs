@@ -88,7 +88,7 @@ fn nodes(reply: &HaReply) -> String {
             reply
                 .failovers
                 .last()
-                .and_then(|film| wall_time(&film.decided_unix_ns)),
+                .and_then(|takeover| wall_time(&takeover.decided_unix_ns)),
         ),
         if reply.ready { "yes" } else { "no" }.to_owned(),
     ]);
@@ -216,27 +216,27 @@ fn links(links: &[HaLink], rows: Rows) -> String {
 
 /// Newest first: the last one is what people come for.
 fn failovers(films: &[Failover], rows: Rows) -> String {
-    let row = |film: &Failover| {
-        let start = film
+    let row = |takeover: &Failover| {
+        let start = takeover
             .last_heard_unix_ns
             .as_ref()
-            .unwrap_or(&film.detected_unix_ns);
+            .unwrap_or(&takeover.detected_unix_ns);
         let since = |at: &str| or_unknown(elapsed_ns(start, at));
         let perhaps = |at: &Option<String>| at.as_deref().map_or(UNKNOWN.to_owned(), since);
         [
-            match &film.group {
-                Some(group) => format!("{} of {group}", film.epoch),
-                None => film.epoch.clone(),
+            match &takeover.group {
+                Some(group) => format!("{} of {group}", takeover.epoch),
+                None => takeover.epoch.clone(),
             },
-            or_unknown(wall_time(&film.decided_unix_ns)),
-            film.cause.clone(),
-            or_unknown(film.outage_us.map(micros)),
-            since(&film.detected_unix_ns),
-            since(&film.decided_unix_ns),
-            since(&film.programmed_unix_ns),
-            perhaps(&film.announced_unix_ns),
-            perhaps(&film.first_packet_unix_ns),
-            film.sessions.to_string(),
+            or_unknown(wall_time(&takeover.decided_unix_ns)),
+            takeover.cause.clone(),
+            or_unknown(takeover.outage_us.map(micros)),
+            since(&takeover.detected_unix_ns),
+            since(&takeover.decided_unix_ns),
+            since(&takeover.programmed_unix_ns),
+            perhaps(&takeover.announced_unix_ns),
+            perhaps(&takeover.first_packet_unix_ns),
+            takeover.sessions.to_string(),
         ]
     };
     let titles = [

@@ -100,10 +100,10 @@ pub(super) fn check_sources(
     tenants: &BTreeSet<&str>,
     findings: &mut Findings,
 ) -> bool {
-    let mut somebody = false;
+    let mut allows_any = false;
     let mut sources: BTreeMap<(Option<types::Name>, Option<IpNet>), &str> = BTreeMap::new();
     for access in service.blocks(&ACCESS_POLICY) {
-        somebody |= access.peek(&PERMISSION) == Some(Permission::Allow);
+        allows_any |= access.peek(&PERMISSION) == Some(Permission::Allow);
         let Some(source) = access.peek::<Source>(&SOURCE) else {
             continue;
         };
@@ -120,7 +120,7 @@ pub(super) fn check_sources(
             ));
         }
     }
-    somebody
+    allows_any
 }
 
 /// Whether `service` exists to block traffic: it is private, and all of its access-policies deny.
@@ -133,10 +133,10 @@ pub(super) fn is_deny_rule(service: &Block) -> bool {
 }
 
 fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findings) {
-    let somebody = check_sources(service, tenants, findings);
+    let allows_any = check_sources(service, tenants, findings);
     let private = service.peek(&SCOPE) == Some(Scope::Private);
     if private
-        && !somebody
+        && !allows_any
         && !is_deny_rule(service)
         && service.peek(&SERVICE_ENABLED) == Some(true)
     {
