@@ -1,6 +1,6 @@
 //! Installs a flow in the fast path's maps after egress.
 
-use session::table::Hit;
+use session::table::{Hit, Session};
 
 use super::{Packet, Pipeline};
 use crate::fast_path::FlowEntry;
@@ -16,31 +16,35 @@ impl<O: Outbox> Pipeline<'_, O> {
             return;
         };
         let plain = packet.ip.fragment.is_none() && packet.stage != Stage::Hairpin;
-        if !plain || !self.state.table.offload_flow(hit, generation) {
-            return;
-        }
-        self.state.evict_offloaded(self.out);
-        if let Some(session) = self.state.table.get(hit.slot) {
+        let env = self.env;
+        let entry = |session: &Session| {
             let hop = session.hop(hit.direction);
             let ingress = session.arrives_at(hit.direction);
             // On an asymmetric path, this packet has the MAC address of another interface.
-            let expected = self
-                .env
+            let expected = env
                 .topology
                 .by_giid(ingress)
                 .filter(|it| it.port != packet.ingress);
-            self.out.offload_flow(&FlowEntry {
+            FlowEntry {
                 ingress,
                 mac: expected.map_or(packet.ip.dst_mac, |it| it.forwarding_mac(packet.ip.dst)),
                 arrives: session.key(hit.direction),
                 leaves: session.outgoing(hit.direction),
                 waypoint: waypoint(session, hit.direction),
-                groups: groups(self.env, session, hit.direction),
+                groups: groups(env, session, hit.direction),
                 neighbor: NeighborKey {
                     interface: hop.interface,
                     ip: hop.neighbor,
                 },
-            });
+            }
+        };
+        let is_installed = |session: &Session| self.out.is_offloaded(&entry(session));
+        if !plain || !self.state.table.offload_flow(hit, generation, is_installed) {
+            return;
+        }
+        self.state.evict_offloaded(self.out);
+        if let Some(session) = self.state.table.get(hit.slot) {
+            self.out.offload_flow(&entry(session));
         }
     }
 }

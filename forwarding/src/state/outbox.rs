@@ -117,6 +117,9 @@ pub trait Outbox {
     /// The fast path may repeat this decision. Called only where there is one.
     fn offload_flow(&mut self, entry: &FlowEntry);
 
+    /// Whether the fast path has exactly this entry, or gets it at the end of the batch.
+    fn is_offloaded(&self, entry: &FlowEntry) -> bool;
+
     /// Packets of this flow come to their shard again; nobody wants to know how many did not.
     fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey);
 

@@ -33,7 +33,15 @@ impl FlowInstaller {
         }))
     }
 
-    /// Lets the fast path repeat `shortcut`.
+    /// Whether the maps have exactly `entry` after the next flush.
+    pub(crate) fn is_offloaded(&self, entry: &FlowEntry) -> bool {
+        self.shared
+            .fast_path()
+            .and_then(|it| it.resolve(entry, &self.shared.neighbors))
+            .is_some_and(|flow| self.flows.contains(&flow))
+    }
+
+    /// Adds `entry` at the next flush.
     pub(crate) fn offload_flow(&mut self, entry: &FlowEntry) {
         let Some(fast_path) = self.shared.fast_path() else {
             return;

@@ -223,6 +223,12 @@ impl Outbox for WorkerIo {
         }
     }
 
+    fn is_offloaded(&self, entry: &FlowEntry) -> bool {
+        self.installer
+            .as_ref()
+            .is_some_and(|it| it.is_offloaded(entry))
+    }
+
     fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
         if let Some(installer) = &mut self.installer {
             installer.evict_offloaded(ingress, key);

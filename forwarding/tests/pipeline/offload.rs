@@ -61,6 +61,22 @@ fn a_flow_is_taught_as_it_was_decided() {
 }
 
 #[test]
+fn a_backlog_keeps_a_correct_entry_and_restores_a_missing_one() {
+    let mut bench = Bench::active();
+    for _ in 0..8 {
+        ask_twice(&mut bench);
+    }
+    assert_eq!(bench.out.evicted_flows, []);
+    // This also removes the entry from the fake fast path.
+    let installed = bench.offloaded();
+    assert_eq!(installed.len(), 1);
+    for _ in 0..32 {
+        ask_twice(&mut bench);
+    }
+    assert_eq!(bench.offloaded(), installed);
+}
+
+#[test]
 fn a_flow_with_checksum_offload_is_offloaded() {
     let mut bench = Bench::active();
     for _ in 0..2 {

@@ -59,6 +59,19 @@ impl Flows {
         }
     }
 
+    /// Whether the maps have exactly this flow after the next [`Flows::flush`].
+    pub fn contains(&self, flow: &Flow) -> bool {
+        match flow.entry() {
+            Some(Entry::V4(key, value)) => {
+                self.four.latest(&key).map(Flow4::without_counters) == Some(value)
+            }
+            Some(Entry::V6(key, value)) => {
+                self.six.latest(&key).map(Flow6::without_counters) == Some(value)
+            }
+            None => false,
+        }
+    }
+
     /// A flow's packets go to the session processor again.
     pub fn remove(&mut self, ingress: DevicePlace, key: &FlowKey) {
         match Key::new(ingress, key) {
@@ -192,6 +205,15 @@ impl<K: Plain + PartialEq, V: Plain> Family<K, V> {
 
     fn get(&self, key: &K) -> io::Result<Option<V>> {
         lookup(self.map.as_fd(), key)
+    }
+
+    /// The value of `key`, including pending changes.
+    fn latest(&self, key: &K) -> Option<V> {
+        match self.put.0.iter().rposition(|it| it == key) {
+            Some(position) => self.put.1.get(position).copied(),
+            None if self.removed.contains(key) => None,
+            None => self.get(key).ok().flatten(),
+        }
     }
 
     fn take(&mut self, key: &K) -> io::Result<Option<V>> {

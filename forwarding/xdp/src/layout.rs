@@ -73,6 +73,12 @@ where
         flow.head.check = (sum >> 16) as u16;
         flow
     }
+
+    /// The value as the node wrote it.
+    pub(crate) const fn without_counters(mut self) -> Self {
+        (self.head.packets, self.head.bytes, self.head.seen) = (0, 0, 0);
+        self
+    }
 }
 
 /// Continues the digest `sum` over `bytes`, as `digest` in `bpf/sums.h` does.

@@ -297,6 +297,26 @@ fn every_packet_is_counted(mut bench: Bench) {
 }
 
 #[test]
+fn contains_sees_pending_changes_and_ignores_counters() {
+    let mut bench = Bench::new();
+    let spec = sample();
+    let (frame, key) = (spec.frame(), spec.key());
+    let flow = bench.flow(&frame, key, key);
+    assert!(!bench.flows.contains(&flow));
+    bench.flows.put(&flow);
+    assert!(bench.flows.contains(&flow));
+    bench.teach(&flow);
+    assert!(bench.run(&frame).is_some());
+    assert!(bench.flows.contains(&flow));
+    assert!(!bench.flows.contains(&Flow {
+        generation: GENERATION + 1,
+        ..flow
+    }));
+    bench.flows.remove(bench.device, &key);
+    assert!(!bench.flows.contains(&flow));
+}
+
+#[test]
 fn changes_are_made_in_their_order_and_a_full_map_is_told() {
     let mut bench = Bench::new();
     let spec = sample();

@@ -10,9 +10,9 @@ use types::{Direction, FlowKey, Giid, Instant, SessionId, Volume};
 
 use super::{Hit, Session, Slot, Table};
 
-/// Packets of a direction before it is taught.
+/// Packets of a direction before it is offloaded.
 const FIRST: u64 = 2;
-/// Later on, one in so many: those that the fast path has counted are among them.
+/// The most packets in user space between two checks of an offloaded flow.
 const AGAIN: u64 = 1_024;
 
 /// The configuration generation in which each direction was offloaded, as one of 255 marks, or `None`.
@@ -73,10 +73,16 @@ pub struct OffloadUsage {
 }
 
 impl Table {
-    /// Whether the fast path is to be taught this direction now, after one of its packets has been counted. It is
-    /// again when the `generation` of the configuration is another one, and now and then while its packets
-    /// still come here: perhaps it was not taken, or has changed. What it knew before is to be taken back first.
-    pub fn offload_flow(&mut self, hit: Hit, generation: u16) -> bool {
+    /// Whether to offload this direction now, after one of its packets has been counted. The caller evicts the former entry first.
+    ///
+    /// While packets of an offloaded flow still arrive, `is_installed` is asked now and then whether its entry is present and
+    /// correct. Replacing a correct entry would send more packets here, which would cause the next replacement.
+    pub fn offload_flow(
+        &mut self,
+        hit: Hit,
+        generation: u16,
+        is_installed: impl FnOnce(&Session) -> bool,
+    ) -> bool {
         let Some(session) = self.sessions.get_mut(hit.slot.0) else {
             return false;
         };
@@ -90,15 +96,15 @@ impl Table {
             (Some(types::TcpState::FinWait(_)), true)
         );
         let goes_on = is_half_closed && packets.is_multiple_of(AGAIN) && session.is_plain();
-        let teaches = due && (session.is_settled() || goes_on);
-        if teaches {
+        let offloads =
+            due && (session.is_settled() || goes_on) && !(known && is_installed(session));
+        if offloads {
             renew(session, hit.direction, generation, &mut self.evicted_flows);
         }
-        teaches
+        offloads
     }
 
-    /// Whether the fast path is to be taught this direction before any packet was seen here, as the other node had
-    /// it: the way that a standby is hot.
+    /// Whether to offload this direction of a replicated session, so that it takes the fast path right after a takeover.
     pub fn offload_replicated(
         &mut self,
         slot: Slot,
@@ -110,12 +116,12 @@ impl Table {
         };
         let (_, established) = session.progress();
         let answers = established || matches!(direction, Direction::Forward);
-        let teaches =
+        let offloads =
             answers && session.is_settled() && session.offloaded.of(direction) != mark(generation);
-        if teaches {
+        if offloads {
             renew(session, direction, generation, &mut self.evicted_flows);
         }
-        teaches
+        offloads
     }
 
     /// A flow that needs this table again, as long as there are any. If its session [goes on](Table::goes_on), it wants to
@@ -140,7 +146,7 @@ impl Table {
     }
 }
 
-/// Notes that a direction is taught, and before that, what was taught of it.
+/// Marks a direction as offloaded, and queues its former entry for eviction.
 fn renew(
     session: &mut Session,
     direction: Direction,

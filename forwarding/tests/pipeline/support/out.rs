@@ -104,6 +104,10 @@ impl Outbox for FakeOut {
         self.offloaded.push(*entry);
     }
 
+    fn is_offloaded(&self, entry: &FlowEntry) -> bool {
+        self.offloaded.contains(entry)
+    }
+
     fn evict_offloaded(&mut self, _ingress: Giid, key: &FlowKey) {
         self.evicted_flows.push(*key);
     }

@@ -42,13 +42,21 @@ fn is_unprivileged(rows: &[Value]) -> bool {
     all_have(rows, "fast_path_missing", "Operation not permitted")
 }
 
-fn ensure_mostly_fast(pair: &Pair, side: Side, level: &str) -> Result<()> {
-    let rows = interfaces(pair, side)?;
+/// The packets that a node has forwarded in the kernel and in user space.
+fn forwarded(pair: &Pair, side: Side) -> Result<(u64, u64)> {
     let processors = pair.list(side, "system utilization session-processors", "processors")?;
-    let (fast, slow) = (
-        sum(&rows, "fast_path_packets"),
+    Ok((
+        sum(&interfaces(pair, side)?, "fast_path_packets"),
         sum(&processors, "forwarded"),
-    );
+    ))
+}
+
+/// Checks the packets since `before`. How many packets of a new connection precede its offload depends on the scheduler.
+fn ensure_mostly_fast(pair: &Pair, side: Side, level: &str, before: (u64, u64)) -> Result<()> {
+    let rows = interfaces(pair, side)?;
+    let after = forwarded(pair, side)?;
+    let (fast, slow) = (after.0 - before.0, after.1 - before.1);
+    println!("{fast} packets in the kernel, {slow} in user space, after {before:?}");
     let is_fast = all_have(&rows, "fast_path", level) && fast * 100 > (fast + slow) * 95;
     ensure!(
         is_fast || is_unprivileged(&rows),
@@ -74,7 +82,11 @@ fn large_frames_stay_in_the_kernel_across_a_failover(sandbox: &Sandbox) -> Resul
         tcp_pair(network, SERVER.into())?,
         tcp_pair(network, SERVER_V6.into())?,
     ];
+    for (client, server, _) in &mut connections {
+        bulk(client, server)?;
+    }
     let mut transfer = |pair: &Pair, side| {
+        let before = forwarded(pair, side)?;
         for (client, server, _) in &mut connections {
             (0..30).try_for_each(|_| bulk(client, server))?;
         }
@@ -83,7 +95,7 @@ fn large_frames_stay_in_the_kernel_across_a_failover(sandbox: &Sandbox) -> Resul
             sum(&rows, "tx_bytes") > 3_000 * sum(&rows, "tx_packets"),
             "frames were segmented: {rows:?}"
         );
-        ensure_mostly_fast(pair, side, "tc")
+        ensure_mostly_fast(pair, side, "tc", before)
     };
     transfer(&pair, active)?;
     pair.copied(2)?;
@@ -114,14 +126,16 @@ fn flows_from_xdp_pass_through_a_shaper(sandbox: &Sandbox) -> Result<()> {
     }
     let active = pair.ready()?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
+    bulk(&mut client, &mut server)?;
+    let before = forwarded(&pair, active)?;
     (0..ROUNDS).try_for_each(|_| bulk(&mut client, &mut server))?;
     let shown = run(
         &pair.network.node(active).host,
         "tc -json -stats qdisc show dev wan0 root",
     )?;
     let shaped = sum(&serde_json::from_str::<Vec<Value>>(&shown)?, "bytes");
-    ensure!(shaped > ROUNDS * 512 * 1024, "{shown}");
-    ensure_mostly_fast(&pair, active, "xdp")
+    ensure!(shaped > (ROUNDS + 1) * 512 * 1024, "{shown}");
+    ensure_mostly_fast(&pair, active, "xdp", before)
 }
 
 fn settings(host: &Host) -> Result<String> {

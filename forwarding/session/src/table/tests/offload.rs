@@ -19,7 +19,7 @@ fn a_direction_is_taught_with_its_second_packet_and_again_when_packets_keep_comi
     let offloaded: Vec<u32> = (1..=20)
         .filter(|_| {
             table.touch(hit(slot, FORWARD), None, 100, at(0));
-            table.offload_flow(hit(slot, FORWARD), 1)
+            table.offload_flow(hit(slot, FORWARD), 1, |_| false)
         })
         .collect();
     assert_eq!(offloaded, [2, 4, 8, 16]);
@@ -31,11 +31,11 @@ fn a_direction_is_taught_with_its_second_packet_and_again_when_packets_keep_comi
     );
     table.touch(hit(slot, FORWARD), None, 100, at(0));
     assert!(
-        table.offload_flow(hit(slot, FORWARD), 2),
+        table.offload_flow(hit(slot, FORWARD), 2, |_| false),
         "another configuration"
     );
     assert!(
-        !table.offload_flow(hit(slot, REVERSE), 2),
+        !table.offload_flow(hit(slot, REVERSE), 2, |_| false),
         "nothing came back yet"
     );
     assert_eq!(evicted_flows(&mut table), [forward]);
@@ -53,7 +53,7 @@ fn packets_that_the_fast_path_counted_are_the_sessions_own() {
     for (direction, segment) in [(FORWARD, Syn), (REVERSE, SynAck), (FORWARD, Ack)] {
         table.touch(hit(slot, direction), Some(segment), 60, at(0));
     }
-    assert!(table.offload_flow(hit(slot, FORWARD), 1));
+    assert!(table.offload_flow(hit(slot, FORWARD), 1, |_| false));
     table.touch(hit(slot, REVERSE), Some(Fin), 60, at(1));
     let flow = table.next_evicted_flow().unwrap();
     let repeated = OffloadUsage {
@@ -87,7 +87,7 @@ fn a_connection_is_taught_between_its_handshake_and_its_first_fin() {
     let slot = table.open(tcp(1, Syn), at(0)).unwrap();
     let step = |table: &mut Table, direction, segment| {
         table.touch(hit(slot, direction), Some(segment), 60, at(0));
-        table.offload_flow(hit(slot, direction), 1)
+        table.offload_flow(hit(slot, direction), 1, |_| false)
     };
     assert!(!step(&mut table, FORWARD, Syn) && !step(&mut table, REVERSE, SynAck));
     assert!(step(&mut table, FORWARD, Ack), "the handshake is complete");
@@ -115,7 +115,7 @@ fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
         }) {}
         gone.len()
     };
-    assert!(table.offload_flow(hit(slot, FORWARD), 1));
+    assert!(table.offload_flow(hit(slot, FORWARD), 1, |_| false));
     assert_eq!(expire(&mut table, at(11), Some(at(8))), 0);
     assert_eq!(
         expire(&mut table, at(17), Some(at(8))),

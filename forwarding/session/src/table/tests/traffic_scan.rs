@@ -23,7 +23,7 @@ fn offloaded(table: &mut Table, number: u32) -> Slot {
     for _ in 0..2 {
         table.touch(hit(slot, Direction::Forward), None, 100, at(0));
     }
-    assert!(table.offload_flow(hit(slot, Direction::Forward), 1));
+    assert!(table.offload_flow(hit(slot, Direction::Forward), 1, |_| false));
     slot
 }
 
