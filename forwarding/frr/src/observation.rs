@@ -12,7 +12,7 @@ use serde_json::Value;
 use types::Giid;
 
 use crate::daemon::Daemon;
-use crate::plan::{Plan, device};
+use crate::plan::Plan;
 use crate::vty::{Vty, VtyError};
 
 /// A neighbour without graceful restart need not send End-of-RIB: it has said everything when it has been there for so long.
@@ -146,19 +146,19 @@ impl Observation {
             }
         };
         let found = adjacencies(version, &vty.show(question).await?);
-        let spoken = plan.adjacent.iter().filter(|(its, _)| *its == version);
-        let awaited = spoken.filter_map(|(_, interface)| {
+        let spoken = plan.adjacent.iter().filter(|((its, _), _)| *its == version);
+        let awaited = spoken.filter_map(|((_, interface), name)| {
             let there = found.iter().filter(|it| it.interface == *interface);
             let is_full = |it: &OspfAdjacency| it.state == "Full";
             // Routers of which neither is designated go no further.
             let is_done =
                 |it: &OspfAdjacency| is_full(it) || ["2-Way", "Twoway"].contains(&&*it.state);
             if !there.clone().any(is_full) {
-                let words = format!("{daemon} has no full adjacency on {}", device(*interface));
+                let words = format!("{daemon} has no full adjacency on {name}");
                 self.absent.push((Origin::Ospf, words));
             }
             let is_whole = there.clone().any(is_full) && there.clone().all(is_done);
-            (!is_whole).then(|| format!("a full adjacency of {daemon} on {}", device(*interface)))
+            (!is_whole).then(|| format!("a full adjacency of {daemon} on {name}"))
         });
         let awaited = awaited.collect();
         self.adjacencies.extend(found);

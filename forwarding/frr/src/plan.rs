@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use config::valid::{BgpNeighbor, OspfVersion, Protocols, RouteSource};
 use ipnet::IpNet;
 use routing::{StaticRoute, StaticTarget};
-use types::Giid;
+use types::{Giid, Name};
 
 use crate::daemon::Daemon;
 use crate::installation::Version;
@@ -40,6 +40,8 @@ pub struct Setting<'a> {
     pub protocols: &'a Protocols,
     /// The interfaces of this node.
     pub twins: &'a [Twin],
+    /// Their configured names, for messages.
+    pub names: &'a BTreeMap<Giid, Name>,
     /// Its static routes, but for those whose gateway is lost.
     pub statics: &'a [StaticRoute],
     /// The node is not the active one.
@@ -52,8 +54,8 @@ pub struct Setting<'a> {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Plan {
     pub(crate) texts: BTreeMap<Daemon, Vec<Stanza>>,
-    /// Where each version of OSPF is spoken.
-    pub(crate) adjacent: BTreeSet<(OspfVersion, Giid)>,
+    /// The interfaces on which each version of OSPF forms adjacencies, with their names.
+    pub(crate) adjacent: BTreeMap<(OspfVersion, Giid), String>,
     /// For each OSPF daemon, the links on which it restarts gracefully.
     pub(crate) restart_links: BTreeMap<Daemon, Vec<RestartLink>>,
     pub(crate) loopbacks: BTreeSet<IpAddr>,
@@ -64,7 +66,10 @@ impl Plan {
     pub fn new(setting: Setting<'_>) -> Self {
         let mut plan = Self {
             texts: essential_daemons(setting),
-            adjacent: setting.adjacent().collect(),
+            adjacent: setting
+                .adjacent()
+                .map(|(version, giid)| ((version, giid), setting.name(giid)))
+                .collect(),
             restart_links: setting
                 .protocols
                 .ospf
@@ -108,6 +113,12 @@ impl<'a> Setting<'a> {
             let spoken = interfaces.filter(move |it| !it.is_passive && self.has(it.giid));
             spoken.map(|interface| (ospf.version, interface.giid))
         })
+    }
+
+    fn name(self, giid: Giid) -> String {
+        self.names
+            .get(&giid)
+            .map_or_else(|| device(giid), ToString::to_string)
     }
 
     fn has(self, giid: Giid) -> bool {

@@ -1,5 +1,6 @@
 //! Compiles a node's connected and static routes, and its routing protocol settings.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use config::valid::{Node, NodeInterface, Placement, Protocols, Router, StaticRoute, StaticTarget};
@@ -16,6 +17,8 @@ pub(crate) struct Intent {
     pub(crate) protocols: Option<Protocols>,
     /// The interfaces as the routing stack is to see them.
     pub(crate) twins: Vec<frr::Twin>,
+    /// Their names. A rename must not change `twins`, which would restart FRR.
+    pub(crate) names: BTreeMap<Giid, Name>,
     pub(crate) connected: Vec<ConnectedInterface>,
     /// Interfaces that only the other node has.
     pub(crate) foreign: Vec<Giid>,
@@ -47,6 +50,10 @@ impl Intent {
             twins: interfaces
                 .iter()
                 .filter_map(|it| Some(twin(it, placement?)))
+                .collect(),
+            names: interfaces
+                .iter()
+                .map(|it| (it.giid, it.name.clone()))
                 .collect(),
             configured: routing::compute(&connected, &fixed),
             connected,

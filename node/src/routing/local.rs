@@ -293,6 +293,7 @@ impl Run {
         let setting = Setting {
             protocols,
             twins: &intent.twins,
+            names: &intent.names,
             statics: &statics.collect::<Vec<_>>(),
             stands_by: *stands_by,
             version: self.version,

@@ -188,6 +188,12 @@ fn a_neighbour_overrides_the_defaults_of_the_protocol() {
 }
 
 #[test]
+fn awaited_adjacencies_have_the_configured_interface_name() {
+    let plan = plan("O hello-interval 10\n", false);
+    assert_eq!(plan.adjacent.into_values().collect::<Vec<_>>(), ["wan"]);
+}
+
+#[test]
 fn ospf_is_never_without_a_key_while_keys_change() {
     let ospf = |key: &str| {
         plan(
@@ -284,6 +290,7 @@ fn plan_for(version: Version, more: &str, stands_by: bool) -> Plan {
     Plan::new(Setting {
         protocols: valid.routers()[0].protocols.as_ref().unwrap(),
         twins: &[twin],
+        names: &[(Giid(2), "wan".into())].into(),
         statics: &[StaticRoute {
             prefix: "198.18.7.0/24".parse().unwrap(),
             distance: 1,
