@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::statement::{PLACEHOLDER, Statement};
+use crate::statement::Statement;
 
 /// A note omits what follows a word that contains one of these.
 const SECRET_MARKERS: [&str; 8] = [
@@ -134,7 +134,7 @@ impl Report {
             let text =
                 output_line.and_then(|it| lines.get(usize::try_from(it).ok()?.checked_sub(1)?));
             let message = match (
-                text.and_then(|it| it.split_once(PLACEHOLDER)),
+                text.and_then(|it| it.split_once(config::IMPORT_PLACEHOLDER)),
                 &problem.value,
             ) {
                 (Some((_, what)), _) => what.trim_end_matches('"').to_owned(),

@@ -5,12 +5,11 @@ use std::fmt::Write;
 /// The deepest nesting that the parsers accept. It bounds all recursion over the tree.
 pub(crate) const MAX_DEPTH: usize = 32;
 
-/// Starts a placeholder. The space makes it invalid as a name, device, address or password.
-pub(crate) const PLACEHOLDER: &str = "SUPPLY: ";
+use config::IMPORT_PLACEHOLDER;
 
 /// A value that the user must replace with `what`.
 pub(crate) fn placeholder(what: &str) -> String {
-    format!("{PLACEHOLDER}{what}")
+    format!("{IMPORT_PLACEHOLDER}{what}")
 }
 
 /// A keyword with its arguments and, for a block, its body.

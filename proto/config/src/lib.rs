@@ -33,3 +33,4 @@ pub use problem::{Position, Problem, Problems, Severity};
 pub use text::nearest;
 pub use valid::Valid;
 pub use validate::{check, examine, load};
+pub use value::IMPORT_PLACEHOLDER;

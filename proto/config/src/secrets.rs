@@ -254,6 +254,18 @@ mod tests {
     }
 
     #[test]
+    fn an_import_placeholder_is_named_although_the_value_is_hidden() {
+        let problems =
+            crate::check("config authority security s key 1 secret \"SUPPLY: canary\"\n")
+                .unwrap_err();
+        let text = format!("{problems:?}");
+        assert!(
+            text.contains("placeholder") && !text.contains("canary"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn no_problem_repeats_a_secret() {
         let text = "config authority security s key 1 secret canary?\nconfig authority security s key 1 secret canary2\n\
             config authority security s key 2 secret my canary\n";

@@ -19,6 +19,9 @@ use crate::valid::Source;
 /// lines may be wrong.
 const SEARCHED: usize = 1_000;
 
+/// Starts a value that `tandem import` leaves to the user. The space makes it invalid as a name, device, address or password.
+pub const IMPORT_PLACEHOLDER: &str = "SUPPLY: ";
+
 /// Most known names that a problem lists.
 const SHOWN: usize = 10;
 
@@ -79,6 +82,14 @@ impl Block {
 
     /// A value that is wrong in itself.
     pub(crate) fn wrong(&self, leaf: &'static Leaf, word: &Word, fault: Fault) -> Problem {
+        let fault = if word.text.starts_with(IMPORT_PLACEHOLDER) {
+            Fault::new(
+                "it is a placeholder from 'tandem import'",
+                format!("replace it with a value: {}", leaf.kind.describe()),
+            )
+        } else {
+            fault
+        };
         Problem {
             severity: Severity::Error,
             at: word.at,

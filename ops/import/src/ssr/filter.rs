@@ -137,7 +137,11 @@ pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mu
             "not carried over, and it may restrict access or protect traffic",
         );
     } else {
-        report.note(NoteKind::Dropped, statement, "not supported at this place");
+        report.note(
+            NoteKind::Dropped,
+            statement,
+            "Tandem has no such setting in this block",
+        );
     }
     is_lost
 }
