@@ -1,6 +1,6 @@
 //! `show drops recent`, `show service`, `show tenant` and `show sessions records`.
 
-use config::valid::{Service, Transport, TransportProtocol};
+use config::valid::{AccessPolicy, Permission, Service, Transport, TransportProtocol};
 use ops::{ApiError, DropFilter, NameFilter};
 use proto::ops::{
     RecentDrop, RecentDropsReply, RuleHits, ServiceHits, ServicesReply, SessionRecordsReply,
@@ -76,6 +76,7 @@ pub(crate) fn answer_services(
             transports: service.transports.iter().map(transport).collect(),
             allowed: sum(true),
             denied: sum(false),
+            multicast_senders: service.multicast_senders.iter().map(sender_rule).collect(),
             rules: rules
                 .iter()
                 .map(|it| RuleHits {
@@ -99,6 +100,18 @@ pub(crate) fn answer_services(
         services: all.into_iter().take(filter.limit).map(row).collect(),
         ..ServicesReply::default()
     })
+}
+
+fn sender_rule(rule: &AccessPolicy) -> String {
+    let permission = match rule.permission {
+        Permission::Allow => "allow",
+        Permission::Deny => "deny",
+    };
+    let tenant = rule.source.tenant.iter().map(ToString::to_string);
+    let source: Vec<_> = tenant
+        .chain(rule.source.prefix.map(|it| it.to_string()))
+        .collect();
+    format!("{permission} {}", source.join("@"))
 }
 
 pub(crate) fn answer_tenants(

@@ -295,7 +295,10 @@ fn add_closed_service(pair: &Pair, active: Side) -> Result<()> {
             "service closed address ff3e::db8:1:0/112",
             "service closed scope public",
             "service closed access-policy lan permission deny",
+            "service closed multicast-sender-policy lan@198.18.0.0/24 permission deny",
         ],
     )?;
+    pair.tell(active, &["show", "service", "closed"])?
+        .did("sender: deny lan@198.18.0.0/24")?;
     Ok(())
 }

@@ -113,6 +113,11 @@ impl View for ServicesReply {
                 .rules
                 .iter()
                 .map(|rule| (rule.rule.clone(), rule.hits.to_string()))
+                .chain(
+                    it.multicast_senders
+                        .iter()
+                        .map(|rule| (format!("sender: {rule}"), "-".to_owned())),
+                )
                 .unzip();
             let transports = if it.transports.is_empty() {
                 "any".to_owned()

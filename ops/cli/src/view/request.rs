@@ -26,14 +26,19 @@ impl View for SwitchoverReply {
             [] => String::new(),
             groups => format!(" for {}", groups.join(" and ")),
         };
+        let noun = if *sessions == 1 {
+            "session"
+        } else {
+            "sessions"
+        };
         let done = match self.taken_after_us {
             Some(after) => format!(
                 "Node {to} is active{groups}: it took over {after} us after node {node} released the active \
-                 role, with {sessions} sessions.\n\
+                 role, with {sessions} {noun}.\n\
                  Node {node} kept forwarding during the switchover.\n"
             ),
             None => format!(
-                "Node {to} could take over{groups} now, with {sessions} sessions. Nothing was done.\n"
+                "Node {to} could take over{groups} now, with {sessions} {noun}. Nothing was done.\n"
             ),
         };
         done + &complaints(&self.checks)
