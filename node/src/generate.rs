@@ -42,7 +42,14 @@ fn write_man_pages(command: &Command, directory: &Path) -> Result<()> {
     let man = Man::new(command.clone().after_help(None::<&str>))
         .source(concat!("Tandem ", env!("CARGO_PKG_VERSION")));
     let mut page = Vec::new();
-    man.render(&mut page)?;
+    man.render_title(&mut page)?;
+    man.render_name_section(&mut page)?;
+    synopsis(command).to_writer(&mut page)?;
+    man.render_description_section(&mut page)?;
+    man.render_options_section(&mut page)?;
+    if command.has_subcommands() {
+        man.render_subcommands_section(&mut page)?;
+    }
     let mut end = Roff::new();
     if let Some(notes) = command.get_after_help() {
         end.control("SH", ["NOTES"]).control("nf", []);
@@ -59,9 +66,32 @@ fn write_man_pages(command: &Command, directory: &Path) -> Result<()> {
         .try_for_each(|subcommand| write_man_pages(subcommand, directory))
 }
 
+/// The usage line of `--help`. `clap_mangen`'s own synopsis lists options without their values.
+fn synopsis(command: &Command) -> Roff {
+    let usage = command.clone().render_usage().to_string();
+    let mut roff = Roff::new();
+    roff.control("SH", ["SYNOPSIS"]);
+    for line in usage.trim_start_matches("Usage:").lines() {
+        roff.text([roman(line.trim())]).control("br", []);
+    }
+    roff
+}
+
 fn write(file: &Path, contents: &[u8]) -> Result<()> {
     file.parent()
         .map_or(Ok(()), std::fs::create_dir_all)
         .and_then(|()| std::fs::write(file, contents))
         .with_context(|| format!("cannot write {}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_synopsis_names_the_value_of_a_required_option() {
+        let option = clap::Arg::new("FILE").long("config").required(true);
+        let page = synopsis(&Command::new("run").arg(option)).to_roff();
+        assert!(page.contains("\nrun \\-\\-config <FILE>\n"), "{page}");
+    }
 }
