@@ -58,10 +58,17 @@ fn packets_are_counted_once_wherever_they_were_forwarded() {
     };
     assert_eq!(forward(&bench), (12, 12 * question));
 
-    // Two more come here: the flow is taught again, and what was counted of it is not lost.
+    // A correct entry keeps its counters.
     for _ in 0..2 {
         ask(&mut bench, 40_000);
     }
-    assert_eq!(bench.out.repeated, OffloadUsage::default(), "taken back");
     assert_eq!(forward(&bench), (14, 14 * question));
+
+    // An outdated entry is replaced, and its counters move to the session.
+    bench.out.offloaded[0].mac = types::MacAddr::ZERO;
+    for _ in 0..4 {
+        ask(&mut bench, 40_000);
+    }
+    assert_eq!(bench.out.repeated, OffloadUsage::default());
+    assert_eq!(forward(&bench), (18, 18 * question));
 }
