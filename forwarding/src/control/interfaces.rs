@@ -28,9 +28,11 @@ impl InterfacesHandle<'_> {
         )
     }
 
-    /// The interfaces of the plan in force.
+    /// The interfaces of the running plan.
     pub fn list(self) -> Vec<InterfaceStatus> {
         let live = self.0.live.load_full();
+        // The VLANs of a trunk share one query.
+        let mut links = BTreeMap::new();
         let fast_path = self.0.shared.fast_path();
         live.topology
             .interfaces
@@ -51,7 +53,9 @@ impl InterfacesHandle<'_> {
                         .plan
                         .virtual_mac_v4
                         .or(interface.plan.virtual_mac_v6),
-                    link: self.0.devices.link_state(&interface.plan),
+                    link: *links
+                        .entry(&interface.plan.device)
+                        .or_insert_with(|| self.0.devices.link_state(&interface.plan)),
                     role: self.role(&interface.plan),
                     port,
                     port_reason,

@@ -5,32 +5,53 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-use nix::net::if_::if_nametoindex;
+use nix::net::if_::{InterfaceFlags, if_nametoindex};
 use socket2::{Domain, Socket, Type};
 use types::MacAddr;
 
 use super::Device;
 use super::ethtool::named;
 
-/// A device without an Ethernet address has none at all.
-pub(super) fn device(name: &str) -> io::Result<Device> {
-    // Asked for a name that nobody has, the kernel looks for a module of that name, and lets the thread wait.
+/// Opens a socket for requests about the device `name`.
+fn socket_for(name: &str) -> io::Result<Socket> {
+    // For an unknown name the kernel would block while it tries to load a module.
     if !Path::new("/proc/sys/net/ipv4/conf").join(name).exists() {
         return Err(io::ErrorKind::NotFound.into());
     }
-    let ifindex = if_nametoindex(name)?;
-    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
-    let ask = |question| {
-        let mut request = libc::ifreq {
-            ifr_name: named(name),
-            ifr_ifru: libc::__c_anonymous_ifr_ifru { ifru_mtu: 0 },
-        };
-        // SAFETY: both questions read the name from and write the answer to the request, which outlives the call.
-        match unsafe { libc::ioctl(socket.as_raw_fd(), question, &raw mut request) } {
-            0 => Ok(request.ifr_ifru),
-            _ => Err(io::Error::last_os_error()),
-        }
+    Socket::new(Domain::IPV4, Type::DGRAM, None)
+}
+
+fn query(
+    socket: &Socket,
+    name: &str,
+    code: libc::Ioctl,
+) -> io::Result<libc::__c_anonymous_ifr_ifru> {
+    let mut request = libc::ifreq {
+        ifr_name: named(name),
+        ifr_ifru: libc::__c_anonymous_ifr_ifru { ifru_mtu: 0 },
     };
+    // SAFETY: this file's requests read the name from and write the result to `request`, which outlives the call.
+    match unsafe { libc::ioctl(socket.as_raw_fd(), code, &raw mut request) } {
+        0 => Ok(request.ifr_ifru),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
+
+/// The lower 16 bits of a device's flags.
+pub(super) fn flags(name: &str) -> io::Result<InterfaceFlags> {
+    let reply = query(&socket_for(name)?, name, libc::SIOCGIFFLAGS)?;
+    // SAFETY: the kernel has filled in the flags.
+    let bits = unsafe { reply.ifru_flags };
+    Ok(InterfaceFlags::from_bits_truncate(
+        bits.cast_unsigned().into(),
+    ))
+}
+
+/// A device that is not Ethernet has the MAC address zero.
+pub(super) fn device(name: &str) -> io::Result<Device> {
+    let socket = socket_for(name)?;
+    let ifindex = if_nametoindex(name)?;
+    let ask = |code| query(&socket, name, code);
     // SAFETY: the kernel has filled in the address.
     let address = unsafe { ask(libc::SIOCGIFHWADDR)?.ifru_hwaddr };
     // SAFETY: the kernel has filled in the MTU.

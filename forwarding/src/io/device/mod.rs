@@ -164,10 +164,7 @@ pub(crate) fn has_vlans(device: &str) -> bool {
 
 /// Flags of a device now; all false when it is gone.
 pub(crate) fn link_state(device: &str) -> LinkState {
-    let flags = nix::ifaddrs::getifaddrs()
-        .ok()
-        .and_then(|mut entries| entries.find(|entry| entry.interface_name == device))
-        .map_or(InterfaceFlags::empty(), |entry| entry.flags);
+    let flags = lookup::flags(device).unwrap_or(InterfaceFlags::empty());
     LinkState {
         admin_up: flags.contains(InterfaceFlags::IFF_UP),
         oper_up: flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING),
