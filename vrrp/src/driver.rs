@@ -16,13 +16,13 @@ mod tracking;
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use nix::poll::{PollFd, PollFlags, ppoll};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll, ppoll};
 use nix::sys::time::TimeSpec;
 use runtime::scheduling::{run_in_real_time, run_in_short_slices};
 use runtime::{Clock, Outlet, Shutdown};
@@ -205,10 +205,15 @@ impl Driver {
         if self.monitor.wants_check(&mut self.buffer, now) || is_woken {
             self.check_devices(now);
         }
-        self.drain_members(now);
+        let has_frames = self.members_have_frames();
+        if has_frames {
+            self.drain_members(now);
+        }
         self.drain_links(now);
-        self.drain_probes(now);
-        self.drain_liveness(now);
+        if has_frames {
+            self.drain_probes(now);
+            self.drain_liveness(now);
+        }
         self.clear_expired_fault(now);
         self.look_at_neighbors(now);
         self.note_lateness(late, now);
@@ -262,16 +267,10 @@ impl Driver {
     /// that follows looks at all of them.
     fn wait_until(&self, due: Instant) {
         let fixed = [self.orders.wake.as_fd(), self.monitor.readable()];
-        let members = self.members.iter().filter_map(Member::readable);
+
         let mut polled: Vec<_> = fixed
             .into_iter()
-            .chain(members)
-            .chain(self.members.iter().filter_map(Member::probes))
-            .chain(
-                self.members
-                    .iter()
-                    .filter_map(|it| Some(it.liveness.port.as_ref()?.readable())),
-            )
+            .chain(self.member_sockets())
             .chain(self.links.readable())
             .chain(self.neighbors.readable())
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
@@ -279,6 +278,29 @@ impl Driver {
         let timeout = TimeSpec::from(self.outputs.clock.until(due));
         // An interrupted wait is a short wait, and any other error shows up at the sockets.
         let _ready = ppoll(&mut polled, Some(timeout), None);
+    }
+
+    /// The sockets on the shared links.
+    fn member_sockets(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.members
+            .iter()
+            .flat_map(|it| {
+                [
+                    it.readable(),
+                    it.probes(),
+                    it.liveness.port.as_ref().map(|port| port.readable()),
+                ]
+            })
+            .flatten()
+    }
+
+    /// Saves a read of each socket in most steps. The wait's result cannot serve, because it is older than the step's time.
+    fn members_have_frames(&self) -> bool {
+        let mut polled: Vec<_> = self
+            .member_sockets()
+            .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
+            .collect();
+        poll(&mut polled, PollTimeout::ZERO) != Ok(0)
     }
 
     fn drain_members(&mut self, now: Instant) {
