@@ -167,10 +167,9 @@ impl HealthMonitor {
             self.report(&verdict);
             memory.tell(&verdict.judgement);
             self.verdict.send_replace(verdict);
-            let next = Some(self.clock.now() + INTERVAL);
             // Cancel safe: both only wait.
             tokio::select! {
-                () = self.clock.wait_until(next) => {}
+                () = self.clock.tick(INTERVAL) => {}
                 () = shutdown.requested() => return,
             }
         }

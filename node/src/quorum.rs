@@ -111,9 +111,7 @@ impl QuorumMonitor {
                     Action::Survive { silent_for } => self.survive(silent_for).await,
                 }
             }
-            self.clock
-                .wait_until(Some(self.clock.now() + INTERVAL))
-                .await;
+            self.clock.tick(INTERVAL).await;
         }
     }
 

@@ -107,10 +107,9 @@ impl PlacementTask {
                 let outcome = self.role.hand_over(parting, SWITCHOVER_TIMEOUT).await;
                 tracing::info!(reason = ?parting, ?outcome, "role released to the peer");
             }
-            let next = Some(self.clock.now() + INTERVAL);
             // Cancel safe: both only wait.
             tokio::select! {
-                () = self.clock.wait_until(next) => {}
+                () = self.clock.tick(INTERVAL) => {}
                 () = shutdown.requested() => return,
             }
         }

@@ -43,10 +43,9 @@ impl SyncMonitor {
                     told[group] = Some(coverage);
                 }
             }
-            let next = Some(self.clock.now() + INTERVAL);
             // Cancel safe: both only wait.
             tokio::select! {
-                () = self.clock.wait_until(next) => {}
+                () = self.clock.tick(INTERVAL) => {}
                 () = shutdown.requested() => return,
             }
         }

@@ -70,6 +70,11 @@ impl Clock {
         }
     }
 
+    /// Waits for about one `period`, until a multiple of it. Tasks that poll this way share their wake-ups.
+    pub async fn tick(&self, period: Duration) {
+        self.wait_until(Some(next_tick(self.now(), period))).await;
+    }
+
     /// Time left until `deadline`; zero when it has passed.
     pub fn until(&self, deadline: Instant) -> Duration {
         deadline.saturating_since(self.now())
@@ -83,4 +88,32 @@ impl Clock {
 fn system_unix_nanos() -> u64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
     u64::try_from(since_epoch.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// The first multiple of `period` that is at least half a period away.
+fn next_tick(now: Instant, period: Duration) -> Instant {
+    let earliest = (now + period / 2).as_nanos();
+    let aligned = u64::try_from(period.as_nanos())
+        .ok()
+        .and_then(|period| earliest.checked_next_multiple_of(period));
+    Instant::from_nanos(aligned.unwrap_or(earliest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_are_aligned_and_at_least_half_a_period_apart() {
+        let at = |ms| Instant::START + Duration::from_millis(ms);
+        for (now, period, next) in [
+            (0, 100, 100),
+            (101, 100, 200),
+            (151, 50, 200),
+            (199, 100, 300),
+            (7, 0, 7),
+        ] {
+            assert_eq!(next_tick(at(now), Duration::from_millis(period)), at(next));
+        }
+    }
 }
