@@ -26,7 +26,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_start_hold_raises_no_alarm),
 ];
 
-/// The duration of the CPU load, 60 by default. Above 120, raise `TANDEM_CASE_MINUTES` too.
+/// The duration of the CPU load, 60 by default. Above 420, raise `TANDEM_CASE_MINUTES` too.
 const LOAD_SECONDS: &str = "TANDEM_LOAD_SECONDS";
 
 fn default_timers() -> Files<'static> {

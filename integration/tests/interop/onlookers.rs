@@ -51,7 +51,8 @@ pub(crate) const CASES: &[Case] = &[
     Case::new(
         "websocket_loses_nothing_when_nodes_are_killed_under_load",
         |it| run(it, "rounds"),
-    ),
+    )
+    .exclusive(),
     Case::new("websocket_streams_outlive_their_owner", |it| {
         run(it, "streams")
     })
@@ -67,7 +68,8 @@ pub(crate) const CASES: &[Case] = &[
     .exclusive(),
     Case::new("traffic_follows_the_forms_of_the_page", |it| {
         run(it, "forms")
-    }),
+    })
+    .exclusive(),
     Case::new("the_page_edits_merges_and_troubleshoots", |it| {
         run(it, "page_tools")
     })

@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result, bail};
 use super::{Case, FAILED};
 use crate::sandbox::{self, Place, Sandbox};
 
-/// Time limit of one case.
-const TIMEOUT: Duration = Duration::from_mins(3);
+/// Ends a case that hangs. The longest ones take over two minutes on two shared cores.
+const TIMEOUT: Duration = Duration::from_mins(8);
 /// Environment variable that replaces [`TIMEOUT`].
 const TIMEOUT_VARIABLE: &str = "TANDEM_CASE_MINUTES";
 
