@@ -154,10 +154,18 @@ fn a_service_route_leaves_a_silent_gateway(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn a_static_route_leaves_a_link_that_is_down(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _, second) = site(sandbox, STATIC_ROUTES)?;
-    let ports = Side::BOTH.map(|side| &pair.network.node(side).wan);
+    let (pair, active, second) = site(sandbox, STATIC_ROUTES)?;
+    let cut = |side| {
+        pair.network
+            .switch
+            .cut_carriers([&pair.network.node(side).wan])
+    };
     flows_move(&pair, &second, || {
-        Ok(pair.network.switch.cut_carriers(ports)?)
+        // Two carriers never fail at the same instant. In this order the role moves, so the standby needs the sessions.
+        pair.copied(2)?;
+        cut(active)?;
+        pair.active(active.other())?;
+        Ok(cut(active.other())?)
     })
 }
 
