@@ -17,10 +17,10 @@ use self::capture::{
 use self::probes::probes_work_on_both_nodes_and_without_a_quorum;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(tshark_reads_every_packet_of_a_tc_flow),
-    case!(tshark_reads_every_packet_of_an_xdp_flow),
+    case!(tshark_reads_every_packet_of_a_tc_flow).exclusive(),
+    case!(tshark_reads_every_packet_of_an_xdp_flow).exclusive(),
     case!(a_capture_has_drop_reasons_and_keeps_its_limits),
-    case!(probes_work_on_both_nodes_and_without_a_quorum),
+    case!(probes_work_on_both_nodes_and_without_a_quorum).exclusive(),
     case!(rest_calls_follow_roles_and_the_bundle_has_no_secret),
 ];
 

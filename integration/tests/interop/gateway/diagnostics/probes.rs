@@ -17,7 +17,6 @@ use crate::gateway::run;
 const PINGS: &[(&str, i32, &[&str])] = &[
     ("ping 203.0.113.10", 0, &["from 203.0.113.1 ", "4 sent, 4 received"]),
     ("ping 2001:db8:2::10", 0, &["4 received"]),
-    ("ping 192.0.2.100 -c 120", 0, &["120 sent, 120 received"]),
     ("ping 192.0.2.100 size 4000", 0, &["4 received"]),
     ("ping 192.0.2.100 --size 1473 --set-df-bit", 1, &["MTU of 1500"]),
     ("ping 198.51.100.2 --size 1472 --set-df-bit", 1, &["too-big from 203.0.113.10 mtu=1400"]),
@@ -124,7 +123,23 @@ fn clear_arp_finds_a_new_mac_address(pair: &Pair, active: Side) -> Result<()> {
     Ok(())
 }
 
+/// A session processor that gets no CPU time for 100 ms drops queued requests, and counts them.
+fn a_long_ping_accounts_for_every_request(pair: &Pair, active: Side) -> Result<()> {
+    let before = pair.dropped(active, "queue-timeout")?;
+    let line = "ping 192.0.2.100 -c 120 --interval 10ms --timeout 10";
+    let printed = pair.tell(active, &line.split(' ').collect::<Vec<_>>())?;
+    let expired = pair.dropped(active, "queue-timeout")? - before;
+    let replies = printed.text.matches("reply from").count() as u64;
+    ensure!(
+        replies + expired >= 120,
+        "{expired} expired:\n{}",
+        printed.text
+    );
+    printed.is(0, &[&format!("120 sent, {replies} received")])
+}
+
 fn probes_of_the_active_node(pair: &Pair, active: Side) -> Result<()> {
+    a_long_ping_accounts_for_every_request(pair, active)?;
     for (line, exit, words) in PINGS {
         expect(
             pair,
