@@ -58,7 +58,7 @@ fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
         }
         text
     };
-    let (mut pair, active) = Pair::start_all(
+    let (mut pair, mut active) = Pair::start_all(
         sandbox,
         TANDEM,
         Files {
@@ -72,7 +72,8 @@ fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
         if round == ROUNDS / 2 {
             pair.copied((FLOWS / 2).into())?;
             pair.fail(active)?;
-            pair.active(active.other())?;
+            active = active.other();
+            pair.active(active)?;
         }
         // Every flow opens with a packet that passes, and half of the later ones pass at least.
         let least = usize::from(if round < 2 { FLOWS } else { FLOWS / 2 });
@@ -86,7 +87,8 @@ fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
         let extra: Vec<_> = arrived.iter().filter(|it| !expected.contains(it)).collect();
         ensure!(
             arrived == expected,
-            "seed {seed}, round {round}: only Linux delivers {missing:#?}, only Tandem {extra:#?}"
+            "seed {seed}, round {round}: only Linux delivers {missing:#?}, only Tandem {extra:#?}; drops: {}",
+            pair.show(active, "drops")?
         );
     }
     Ok(())
