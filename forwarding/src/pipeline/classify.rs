@@ -52,7 +52,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(None);
         }
         let is_one_armed = decision.as_ref().is_ok_and(SessionDecision::is_one_armed);
-        check_opener(packet, is_one_armed)?;
+        let must_wait = self.state.is_crowded && packet.stage != Stage::Hairpin;
+        // The first fragment may be queued. A later one follows it, and is checked when it leaves the queue.
+        if !(must_wait && decision.is_ok() && packet.ip.is_later_fragment()) {
+            check_opener(packet, is_one_armed)?;
+        }
         let SessionDecision {
             verdict,
             group,
@@ -63,7 +67,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !asks_peer && !is_one_armed {
             self.check_mid_flow(interface, (packet, key), segment, (&verdict, group))?;
         }
-        if self.state.is_crowded && packet.stage != Stage::Hairpin {
+        if must_wait {
             self.let_wait(packet, key, verdict.tenant)?;
             return Ok(None);
         }

@@ -18,8 +18,8 @@ fn first(port: u16) -> Vec<u8> {
     from_client(SERVER).udp(port, 53, b"x")
 }
 
-/// What is done for those who wait, one after another.
-fn open_all(bench: &mut Bench) -> Vec<Result<Outcome, DropReason>> {
+/// Processes all queued first packets.
+pub(crate) fn open_all(bench: &mut Bench) -> Vec<Result<Outcome, DropReason>> {
     let mut results = Vec::new();
     while let Some(mut input) = bench.shards[0].next_first() {
         results.push(bench.shards[0].process_first(&mut input, &mut bench.out));

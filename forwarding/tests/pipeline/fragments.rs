@@ -5,6 +5,7 @@ use std::time::Duration;
 use forwarding::Outcome;
 use types::DropReason;
 
+use crate::first_packets::open_all;
 use crate::support::frames::Build;
 use crate::support::{
     Bench, EXTERNAL, LAN, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, source_port,
@@ -85,6 +86,34 @@ fn fragments_of_a_refused_datagram_are_refused() {
     assert_eq!(
         bench.receive(LAN, last),
         Err(DropReason::FragmentWithoutFirst)
+    );
+    assert_eq!(bench.sessions(), 0);
+}
+
+#[test]
+fn later_fragments_queue_behind_a_queued_first_fragment() {
+    let mut bench = Bench::active();
+    bench.shards[0].crowd(true);
+    for fragment in fragments() {
+        assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Waiting));
+    }
+    assert_eq!(open_all(&mut bench), [Ok(Outcome::Sent); 3]);
+    let sent = bench.sent();
+    let external = source_port(&sent[0].1);
+    assert_eq!(sent, translated(external).map(|frame| (WAN, frame)));
+}
+
+#[test]
+fn a_queued_later_fragment_opens_no_session() {
+    let mut bench = Bench::active();
+    bench.shards[0].crowd(true);
+    for fragment in fragments() {
+        assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Waiting));
+    }
+    bench.shards[0].next_first().unwrap();
+    assert_eq!(
+        open_all(&mut bench),
+        [Err(DropReason::FragmentWithoutFirst); 2]
     );
     assert_eq!(bench.sessions(), 0);
 }
