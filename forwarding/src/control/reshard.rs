@@ -130,7 +130,7 @@ impl Resharder<'_> {
         let listeners = all.workers.iter().take(wanted);
         let message = Message::Workers(listeners.map(WorkerHandle::listener).collect());
         inner.neighbors.send(message).await.map_err(|_| Stopped)?;
-        inner.shared.set_late(true);
+        inner.shared.set_resharding(true);
         let alone = inner.moving.write().await;
         self.move_all(&all, wanted).await?;
         let leaving = all.workers.split_off(wanted.min(all.workers.len()));
@@ -142,7 +142,7 @@ impl Resharder<'_> {
         self.deal_out_queues(&staying.workers, &leaving).await?;
         // A frame that still goes by the former number may be on its way there and back. Then there may be another one.
         tokio::time::sleep(QUEUE_LIMIT * 2).await;
-        inner.shared.set_late(false);
+        inner.shared.set_resharding(false);
         leave(&leaving).await?;
         tracing::info!(
             number = wanted,

@@ -26,8 +26,9 @@ use crate::neighbors::table::NeighborKey;
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::shard::reader::TableReader;
 use crate::state::env::Env;
+use crate::state::first_packets::QUEUE_TIMEOUT;
 use crate::state::local::{State, share};
-use crate::state::outbox::{InputFrame, Outbox, QueuedFrame};
+use crate::state::outbox::{InputFrame, Outbox, QueuedFrame, Stage};
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
 use crate::state::unresolved::Held;
@@ -35,8 +36,10 @@ use crate::stats::counters::WorkerCounters;
 
 pub use crate::state::env::BatchContext;
 
-/// A frame that came from another worker longer ago than this is worth nothing any more.
+/// How long a frame may wait in the hand-over queue of an overloaded worker.
 pub(crate) const QUEUE_LIMIT: Duration = Duration::from_millis(100);
+/// The queue length that indicates overload. In a shorter queue, an old frame only shows that a thread was not scheduled.
+const OVERLOAD_BACKLOG: usize = 1_024;
 
 /// The packet processing logic and state of one worker, without I/O.
 pub struct Shard {
@@ -127,13 +130,22 @@ impl Shard {
         self.state.table.prefetch_keys(keys);
     }
 
-    /// A frame from another worker.
+    /// Processes a frame from the hand-over queue, in which `backlog` more frames wait.
     pub fn process_handed_over(
         &mut self,
         input: &mut QueuedFrame,
+        backlog: usize,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
-        if self.env.now.saturating_since(input.queued_at) > QUEUE_LIMIT {
+        let waited = self.env.now.saturating_since(input.queued_at);
+        // These stages are not steered again, so they must not outlast a change of the shard count.
+        let is_resharding = || {
+            matches!(input.stage, Stage::Fetching(_) | Stage::Home(_))
+                && self.env.shared.is_resharding()
+        };
+        if waited > QUEUE_LIMIT
+            && (waited > QUEUE_TIMEOUT || backlog >= OVERLOAD_BACKLOG || is_resharding())
+        {
             self.env.counters.packets.add(1);
             self.env.counters.drops.count(DropReason::QueueTimeout);
             self.env

@@ -86,7 +86,7 @@ pub struct Shared {
     /// Shards since the start.
     shards: AtomicU16,
     /// While session processors come and go, what the cluster says of sessions waits.
-    is_late: AtomicBool,
+    is_resharding: AtomicBool,
     /// Whether the standby of each group forwards flooded frames.
     pub(crate) forwards_flooded: PerGroup<Arc<AtomicBool>>,
     /// Parcels of sessions between two shards.
@@ -124,7 +124,7 @@ impl Shared {
             fabric: Arc::default(),
             retired: Mutex::default(),
             shards: AtomicU16::new(0),
-            is_late: AtomicBool::new(false),
+            is_resharding: AtomicBool::new(false),
             forwards_flooded: PerGroup::default(),
             migrations_in_flight: AtomicUsize::new(0),
         }
@@ -179,15 +179,20 @@ impl Shared {
         self.coverage[group].store(code(coverage), Ordering::Relaxed);
     }
 
-    /// From now on the tables are behind what the cluster knows, or not any more.
-    pub(crate) fn set_late(&self, is_late: bool) {
-        self.is_late.store(is_late, Ordering::Relaxed);
+    /// Whether the shard count is changing.
+    pub(crate) fn is_resharding(&self) -> bool {
+        self.is_resharding.load(Ordering::Relaxed)
+    }
+
+    /// Marks a change of the shard count, during which replicated sessions are not installed.
+    pub(crate) fn set_resharding(&self, is_resharding: bool) {
+        self.is_resharding.store(is_resharding, Ordering::Relaxed);
     }
 
     /// How much of what the cluster knows of `group` the tables hold.
     pub fn coverage(&self, group: GroupId) -> Coverage {
         match self.coverage[group].load(Ordering::Relaxed) {
-            0 if self.is_late.load(Ordering::Relaxed) => Coverage::CatchingUp,
+            0 if self.is_resharding() => Coverage::CatchingUp,
             0 => Coverage::Complete,
             1 => Coverage::CatchingUp,
             _ => Coverage::Severed,

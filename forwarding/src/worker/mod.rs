@@ -271,7 +271,9 @@ impl Worker {
         input.ingress = ingress;
         let waited = self.io.now.saturating_since(input.queued_at);
         self.io.counters.waited(1, waited);
-        let result = self.shard.process_handed_over(&mut input, &mut self.io);
+        let result =
+            self.shard
+                .process_handed_over(&mut input, self.handed_over.len(), &mut self.io);
         if result.is_err() {
             self.io.count_rx_drop(ingress);
         }

@@ -152,8 +152,8 @@ fn a_full_queue_drops_the_frame_and_counts_it() {
     assert_eq!(bench.drops(DropReason::QueueFull), dropped as u64);
 }
 
-#[test]
-fn a_frame_that_waited_too_long_between_shards_is_dropped() {
+/// Processes a frame that waited `age_ms` for its shard, with `backlog` frames behind it.
+fn process_after(age_ms: u64, backlog: usize) -> Result<Outcome, DropReason> {
     let mut bench = bench(8);
     // Finds a port whose session belongs to another shard.
     let (to, mut input) = (20_000..20_100)
@@ -172,8 +172,19 @@ fn a_frame_that_waited_too_long_between_shards_is_dropped() {
             }
         })
         .unwrap();
-    bench.advance(std::time::Duration::from_secs(1));
+    bench.advance(std::time::Duration::from_millis(age_ms));
     let ShardIndex(to) = to;
-    let result = bench.shards[to].process_handed_over(&mut input, &mut bench.out);
-    assert_eq!(result, Err(DropReason::QueueTimeout));
+    bench.shards[to].process_handed_over(&mut input, backlog, &mut bench.out)
+}
+
+#[test]
+fn a_scheduling_delay_drops_no_frame_of_a_short_queue() {
+    assert_eq!(process_after(900, 200), Ok(Outcome::Sent));
+    assert_eq!(process_after(1_001, 0), Err(DropReason::QueueTimeout));
+}
+
+#[test]
+fn an_overloaded_shard_drops_frames_after_100_ms() {
+    assert_eq!(process_after(99, 4_000), Ok(Outcome::Sent));
+    assert_eq!(process_after(101, 4_000), Err(DropReason::QueueTimeout));
 }

@@ -207,7 +207,7 @@ impl Bench {
             let shard = &mut self.shards[to];
             match handed {
                 Handed::Frame(mut input) => {
-                    last = Some(shard.process_handed_over(&mut input, &mut self.out));
+                    last = Some(shard.process_handed_over(&mut input, 0, &mut self.out));
                 }
                 Handed::Sessions(sessions) => shard.take_over(sessions, &mut self.out),
             }

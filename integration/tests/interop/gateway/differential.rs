@@ -87,8 +87,8 @@ fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
         let extra: Vec<_> = arrived.iter().filter(|it| !expected.contains(it)).collect();
         ensure!(
             arrived == expected,
-            "seed {seed}, round {round}: only Linux delivers {missing:#?}, only Tandem {extra:#?}; drops: {}",
-            pair.show(active, "drops")?
+            "seed {seed}, round {round}: only Linux delivers {missing:#?}, only Tandem {extra:#?}\n{}",
+            pair.tell(active, &["show", "drops"])?.text
         );
     }
     Ok(())

@@ -123,23 +123,13 @@ fn clear_arp_finds_a_new_mac_address(pair: &Pair, active: Side) -> Result<()> {
     Ok(())
 }
 
-/// A session processor that gets no CPU time for 100 ms drops queued requests, and counts them.
-fn a_long_ping_accounts_for_every_request(pair: &Pair, active: Side) -> Result<()> {
-    let before = pair.dropped(active, "queue-timeout")?;
+fn a_long_ping_loses_nothing(pair: &Pair, active: Side) -> Result<()> {
     let line = "ping 192.0.2.100 -c 120 --interval 10ms --timeout 10";
-    let printed = pair.tell(active, &line.split(' ').collect::<Vec<_>>())?;
-    let expired = pair.dropped(active, "queue-timeout")? - before;
-    let replies = printed.text.matches("reply from").count() as u64;
-    ensure!(
-        replies + expired >= 120,
-        "{expired} expired:\n{}",
-        printed.text
-    );
-    printed.is(0, &[&format!("120 sent, {replies} received")])
+    expect(pair, active, line, 0, &["120 sent, 120 received"])
 }
 
 fn probes_of_the_active_node(pair: &Pair, active: Side) -> Result<()> {
-    a_long_ping_accounts_for_every_request(pair, active)?;
+    a_long_ping_loses_nothing(pair, active)?;
     for (line, exit, words) in PINGS {
         expect(
             pair,
