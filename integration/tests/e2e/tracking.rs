@@ -41,8 +41,8 @@ const FAR_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
 /// Where nobody is.
 const NOBODY: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 77);
 
-/// Of the neighbour that speaks BFD.
-const BFD_INTERVAL: Duration = Duration::from_millis(50);
+/// The BFD interval of the neighbour. Three intervals outlast a scheduling delay on a shared machine.
+const BFD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A pair that learns while it runs that it should reach the server, by both families.
 fn tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
@@ -201,7 +201,7 @@ fn a_neighbour_that_speaks_bfd_is_judged_by_it(sandbox: &Sandbox) -> Result<()> 
     let track = format!("config authority router pair redundancy-group pair track {SERVER}");
     let text = pair.runs(active)?;
     let bfd = format!(
-        "{text}{track} bfd desired-tx-interval 50\n{track} bfd required-min-rx-interval 50\n"
+        "{text}{track} bfd desired-tx-interval 250\n{track} bfd required-min-rx-interval 250\n"
     );
     pair.commit(active, &bfd)?.is(0, &["is committed"])?;
     for side in Side::BOTH {

@@ -55,7 +55,9 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
     says(&gateway, "all sessions to be up at their pace", |peer| {
         let timers = ["remote-transmit-interval", "remote-receive-interval"];
         peer.get("status") == Some(&"up".into())
-            && timers.iter().all(|name| peer.get(name) == Some(&50.into()))
+            && timers
+                .iter()
+                .all(|name| peer.get(name) == Some(&250.into()))
     })?;
     for side in Side::BOTH {
         wait::until_true("our sessions to be up", || {
@@ -63,7 +65,7 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
             let tracked = reply.pointer("/groups/0/tracked").and_then(Value::as_array);
             let is_up = |one: &Value| {
                 one.pointer("/bfd/state") == Some(&"up".into())
-                    && one.pointer("/bfd/detection_time_us") == Some(&150_000.into())
+                    && one.pointer("/bfd/detection_time_us") == Some(&750_000.into())
             };
             Ok(tracked
                 .is_some_and(|tracked| tracked.len() == SESSIONS / 2 && tracked.iter().all(is_up)))
@@ -115,8 +117,8 @@ fn tracking() -> String {
     ] {
         let bfd = format!("{track} {address} bfd");
         for (leaf, value) in [
-            ("desired-tx-interval", 50),
-            ("required-min-rx-interval", 50),
+            ("desired-tx-interval", 250),
+            ("required-min-rx-interval", 250),
         ] {
             let _infallible = writeln!(text, "{bfd} {leaf} {value}");
         }
@@ -154,7 +156,7 @@ fn configuration() -> Result<String> {
         };
         let _infallible = write!(
             text,
-            " peer {node} {before} local-address {own} {behind}\n  receive-interval 50\n  transmit-interval 50\n  \
+            " peer {node} {before} local-address {own} {behind}\n  receive-interval 250\n  transmit-interval 250\n  \
              no shutdown\n !\n"
         );
     }
