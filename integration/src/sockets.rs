@@ -14,6 +14,8 @@ use crate::wait::WAIT_TIMEOUT;
 /// A UDP socket of `host` at any port of `address`, which waits for datagrams as long as a test does.
 pub fn udp(host: &Host, address: IpAddr) -> Result<UdpSocket> {
     let socket = host.run(|| UdpSocket::bind((address, 0)))??;
+    // The default holds about 250 datagrams, which a probe exceeds after a scheduling delay.
+    socket2::SockRef::from(&socket).set_recv_buffer_size(4 << 20)?;
     socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
     Ok(socket)
 }
