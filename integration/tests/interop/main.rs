@@ -12,6 +12,7 @@ mod onlookers;
 mod peers;
 mod protocols;
 mod session_records;
+mod site;
 mod svr_encryption;
 mod svr_peers;
 
@@ -46,6 +47,7 @@ const PROGRAMS: &[(&str, &str)] = &[
 /// The longest suites start first.
 const SUITES: &[Suite] = &[
     ("onlookers", onlookers::CASES),
+    ("site", site::CASES),
     ("protocols", protocols::CASES),
     ("office", gateway::office::CASES),
     ("dhcp", dhcp::CASES),

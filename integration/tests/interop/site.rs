@@ -1,0 +1,76 @@
+//! The whole-site test: clients use every service of a pair while faults are injected.
+//!
+//! [`properties`] states what must hold. CONTRIBUTING.md explains how to add a service or a fault.
+
+mod clients;
+mod denied;
+mod faults;
+mod layout;
+mod machine;
+mod model;
+mod properties;
+mod rig;
+mod run;
+mod schedule;
+mod scripted;
+mod services;
+mod status;
+mod timeline;
+mod topology;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+
+use run::Run;
+use schedule::Schedule;
+use scripted::{
+    a_dead_provider_moves_no_role, a_dead_resolver_moves_no_role, a_dead_vlan_moves_the_role,
+    a_dead_wan_port_moves_the_role, a_dead_wan_port_on_the_standby_prevents_a_switchover,
+    a_missing_dnsmasq_moves_the_role, a_node_that_cannot_receive_gives_up_the_role,
+    a_short_schedule, saturated_cpus_move_no_role, the_wan_lease_outlasts_a_clock_step,
+    the_wan_lease_outlasts_an_ha_link_cut, the_wan_lease_runs_out,
+};
+
+/// The time limit of cases whose length an environment variable sets.
+const LONG: Duration = Duration::from_hours(1);
+
+pub(crate) const CASES: &[Case] = &[
+    case!(a_dead_provider_moves_no_role).slow().timeout(LONG),
+    case!(a_dead_resolver_moves_no_role).slow().timeout(LONG),
+    case!(saturated_cpus_move_no_role)
+        .slow()
+        .exclusive()
+        .timeout(LONG),
+    Case::new("seeded_0", seeded::<0>).slow().timeout(LONG),
+    Case::new("seeded_1", seeded::<1>).slow().timeout(LONG),
+    Case::new("seeded_2", seeded::<2>).slow().timeout(LONG),
+    Case::new("seeded_3", seeded::<3>).slow().timeout(LONG),
+    Case::new("seeded_4", seeded::<4>).slow().timeout(LONG),
+    Case::new("seeded_5", seeded::<5>).slow().timeout(LONG),
+    case!(the_wan_lease_outlasts_a_clock_step).slow(),
+    case!(the_wan_lease_outlasts_an_ha_link_cut).slow(),
+    case!(the_wan_lease_runs_out).slow(),
+    case!(a_short_schedule),
+    case!(a_dead_wan_port_moves_the_role),
+    case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),
+    case!(a_node_that_cannot_receive_gives_up_the_role),
+    case!(a_dead_vlan_moves_the_role),
+    case!(a_missing_dnsmasq_moves_the_role),
+];
+
+/// Runs the seed `TANDEM_SEED + OFFSET`. Six consecutive seeds cover each layout with and without a witness.
+fn seeded<const OFFSET: u64>(sandbox: &Sandbox) -> Result<()> {
+    let seed = variable("TANDEM_SEED", 0)?.wrapping_add(OFFSET);
+    let faults = variable("TANDEM_SITE_FAULTS", 5)?;
+    let schedule = Schedule::draw(seed, faults.try_into()?)?;
+    println!("seed {seed}");
+    Run::perform(sandbox, schedule.site, |run| schedule.rounds.iter().try_for_each(|it| run.round(it)))
+        .with_context(|| format!("seed {seed} failed (repeat it with TANDEM_SEED={seed} TANDEM_SITE_FAULTS={faults} and site::seeded_0)"))
+}
+
+fn variable(name: &'static str, default: u64) -> Result<u64> {
+    std::env::var(name).map_or(Ok(default), |text| text.parse().context(name))
+}

@@ -1,0 +1,343 @@
+//! The machine of a node or the witness: its power, devices, disk, clock and processes.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use integration::{Disk, packages, wait};
+use lab::cluster::Member;
+use lab::host::{Change, Host};
+use lab::link::Switch;
+use lab::process::Process;
+use lab::topology::Side;
+use nix::mount::{MsFlags, mount};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use types::MacAddr;
+
+use super::clients::tcp;
+use super::faults::{LinkFault, NodeFault};
+use super::layout::{HA, Site};
+use super::topology::{Topology, plug, port};
+use crate::gateway::run;
+
+/// The port of the host service.
+pub(super) const SSH: u16 = 22;
+
+/// The binary under test.
+pub(super) fn tandem() -> Command {
+    Command::new(std::env::var_os("TANDEM_PROGRAM").unwrap_or_else(|| crate::TANDEM.into()))
+}
+
+pub(super) struct Machine {
+    pub(super) member: Member,
+    site: Site,
+    home: PathBuf,
+    process: Option<Process>,
+    kernel: Option<Kernel>,
+    disk: Disk,
+}
+
+/// The state that a power cut destroys.
+struct Kernel {
+    host: Host,
+    devices: Vec<&'static str>,
+    _host_service: tcp::Server,
+}
+
+impl Machine {
+    /// Boots a machine that is not a member yet.
+    pub(super) fn new(member: Member, site: Site, topology: &Topology) -> Result<Self> {
+        let home = topology.directory.join(member.name());
+        let disk = Disk::mount(&home.join("data"))?;
+        fs::set_permissions(&disk.path, fs::Permissions::from_mode(0o750))?;
+        let mut machine = Self {
+            member,
+            site,
+            home,
+            process: None,
+            kernel: None,
+            disk,
+        };
+        machine.apply(&topology.switch, &[NodeFault::Killed])?;
+        Ok(machine)
+    }
+
+    pub(super) fn socket(&self) -> PathBuf {
+        self.home.join("tandem.sock")
+    }
+
+    pub(super) fn log(&self) -> PathBuf {
+        self.home.join("log")
+    }
+
+    /// Runs `tandem cluster` with `words`, which are those of `init` or `join`, and starts the member.
+    pub(super) fn enrol(&mut self, words: &[&str]) -> Result<()> {
+        let own = ha_address(self.member);
+        let mut settings = vec![format!("api-socket = \"{}\"", self.socket().display())];
+        let mut command = tandem();
+        command.arg("cluster").args(words);
+        command.args([
+            "--node",
+            self.member.name(),
+            "--address",
+            &format!("{own}:7400"),
+        ]);
+        command.arg("--directory").arg(&self.home);
+        command.arg("--data-directory").arg(&self.disk.path);
+        if let Member::Node(side) = self.member {
+            let peer = ha_address(Member::Node(side.other()));
+            command.args(["--ha-link", &format!("{HA}={own}:7401,{peer}:7401")]);
+            settings.push(format!(
+                "dnsmasq-program = \"{}\"",
+                self.home.join("dnsmasq").display()
+            ));
+        }
+        let output = self.host()?.run(|| command.output())??;
+        ensure!(output.status.success(), "{output:?}");
+        let file = self.home.join("node.toml");
+        settings.push(fs::read_to_string(&file)?);
+        fs::write(file, settings.join("\n"))?;
+        self.start()
+    }
+
+    /// Gives the machine exactly these lasting faults, and repairs all others.
+    pub(super) fn apply(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
+        let has = |fault| faults.contains(&fault);
+        if has(NodeFault::PowerCut) {
+            return self.cut_power(switch);
+        }
+        if self.kernel.is_none() {
+            self.boot(has(NodeFault::BootWithReadOnlyDisk))?;
+        }
+        self.set_devices(switch, faults)?;
+        self.set_clock(faults)?;
+        self.set_dnsmasq_installed(!has(NodeFault::DnsmasqMissing))?;
+        if has(NodeFault::DiskFull) {
+            self.fill_disk()?;
+        } else if self.ballast().exists() && !has(NodeFault::BootWithReadOnlyDisk) {
+            fs::remove_file(self.ballast())?;
+        }
+        if has(NodeFault::Killed) {
+            self.process = None;
+            return Ok(());
+        }
+        if self.process.is_none() {
+            self.start()?;
+        }
+        self.signal(if has(NodeFault::Paused) {
+            Signal::SIGSTOP
+        } else {
+            Signal::SIGCONT
+        })
+    }
+
+    pub(super) fn cut_power(&mut self, switch: &Switch) -> Result<()> {
+        let Some(kernel) = self.kernel.take() else {
+            return Ok(());
+        };
+        // The cables go before the process, so that its kernel cannot close any connection.
+        self.signal(Signal::SIGSTOP)?;
+        let ports: Vec<_> = kernel
+            .devices
+            .iter()
+            .map(|it| port(self.member.name(), it))
+            .collect();
+        let down = ports.iter().map(|it| Change::Down(it));
+        let changes: Vec<_> = down
+            .chain(ports.iter().map(|it| Change::Delete(it)))
+            .collect();
+        switch.host().apply(&changes)?;
+        self.signal_dnsmasq(Signal::SIGKILL)?;
+        self.process = None;
+        Ok(())
+    }
+
+    /// Signals the dnsmasq processes that are children of this node, and returns their number.
+    pub(super) fn signal_dnsmasq(&self, signal: Signal) -> Result<usize> {
+        let Some(process) = &self.process else {
+            return Ok(0);
+        };
+        let parent = process.id().to_string();
+        let children = fs::read_dir("/proc")?.filter_map(|entry| {
+            let stat = fs::read_to_string(entry.ok()?.path().join("stat")).ok()?;
+            let (id, fields) = stat.split_once(" (dnsmasq) ")?;
+            (fields.split(' ').nth(1)? == parent).then_some(Pid::from_raw(id.parse().ok()?))
+        });
+        Ok(children.filter(|it| kill(*it, signal).is_ok()).count())
+    }
+
+    /// Takes all free space, including what the node has freed since the last call.
+    pub(super) fn fill_disk(&self) -> Result<()> {
+        let file = File::options()
+            .create(true)
+            .append(true)
+            .open(self.ballast());
+        match file.and_then(|mut it| io::copy(&mut io::repeat(1).take(1 << 27), &mut it)) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::StorageFull | io::ErrorKind::ReadOnlyFilesystem
+                ) =>
+            {
+                Ok(())
+            }
+            other => bail!("cannot fill the disk: {other:?}"),
+        }
+    }
+
+    pub(super) fn check_running(&mut self) -> Result<()> {
+        if let Some(process) = &mut self.process
+            && let Some(status) = process.ended()?
+        {
+            bail!(
+                "{} exited ({status}): {}",
+                process.name(),
+                process.last_words(3)
+            );
+        }
+        Ok(())
+    }
+
+    fn boot(&mut self, is_read_only: bool) -> Result<()> {
+        let mut flags = MsFlags::MS_REMOUNT;
+        flags.set(MsFlags::MS_RDONLY, is_read_only);
+        let none = None::<&str>;
+        wait::until("the disk's files to close", || {
+            Ok(Some(mount(none, &self.disk.path, none, flags, none)?))
+        })?;
+        let host = Host::new(self.member.name())?;
+        self.kernel = Some(Kernel {
+            _host_service: tcp::Server::start(&host, SSH)?,
+            host,
+            devices: Vec::new(),
+        });
+        Ok(())
+    }
+
+    fn set_devices(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
+        let Kernel { host, devices, .. } = self.kernel.as_mut().context("the machine is off")?;
+        let all = match self.member {
+            Member::Node(_) => self.site.layout.devices(),
+            Member::Witness => vec![HA],
+        };
+        for (device, index) in all.into_iter().zip(0..) {
+            let has = |fault| faults.contains(&NodeFault::Link(device, fault));
+            let port = port(host.name(), device);
+            if has(LinkFault::Removed) {
+                if devices.contains(&device) {
+                    devices.retain(|it| *it != device);
+                    switch.host().apply(&[Change::Delete(&port)])?;
+                }
+                continue;
+            }
+            if !devices.contains(&device) {
+                let mac = MacAddr([2, 0, 0, 0, number(self.member), index]);
+                plug(switch, host, device, device, Some(mac))?;
+                devices.push(device);
+                if self.site.allows_xdp {
+                    switch.host().receive_in_batches(&port)?;
+                }
+            }
+            let change = if has(LinkFault::Pulled) {
+                Change::Down(&port)
+            } else {
+                Change::Up(&port)
+            };
+            switch.host().apply(&[change])?;
+        }
+        if devices.contains(&HA) && !faults.contains(&NodeFault::BootWithoutHaAddress) {
+            run(
+                host,
+                &format!("ip address replace {}/24 dev {HA}", ha_address(self.member)),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn set_clock(&self, faults: &[NodeFault]) -> Result<()> {
+        let mut offset_hours = 0;
+        for fault in faults {
+            if let NodeFault::ClockStep { hours } = fault {
+                ensure!(self.site.steps_clocks, "a clock step needs `steps_clocks`");
+                offset_hours = *hours;
+            }
+        }
+        let next = self.home.join("clock.next");
+        fs::write(&next, format!("{offset_hours:+}h\n"))?;
+        Ok(fs::rename(next, self.home.join("clock"))?)
+    }
+
+    fn set_dnsmasq_installed(&self, is_installed: bool) -> Result<()> {
+        let link = self.home.join("dnsmasq");
+        if is_installed && !link.exists() {
+            symlink(packages::program("dnsmasq")?, link)?;
+        } else if !is_installed && link.exists() {
+            fs::remove_file(link)?;
+            self.signal_dnsmasq(Signal::SIGKILL)?;
+        }
+        Ok(())
+    }
+
+    fn start(&mut self) -> Result<()> {
+        let mut command = tandem();
+        command.arg(match self.member {
+            Member::Node(_) => "node",
+            Member::Witness => "witness",
+        });
+        command.arg("--config").arg(self.home.join("node.toml"));
+        if self.site.steps_clocks && self.member != Member::Witness {
+            let library = format!(
+                "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
+                std::env::consts::ARCH
+            );
+            ensure!(
+                fs::exists(&library)?,
+                "{library} is missing: install libfaketime"
+            );
+            command
+                .env("LD_PRELOAD", library)
+                .env("FAKETIME_TIMESTAMP_FILE", self.home.join("clock"))
+                .env("FAKETIME_CACHE_DURATION", "1")
+                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+                .env("NO_FAKE_STAT", "1");
+        }
+        self.process = Some(Process::start(
+            self.host()?,
+            self.member.name(),
+            command,
+            &self.log(),
+        )?);
+        Ok(())
+    }
+
+    fn signal(&self, signal: Signal) -> Result<()> {
+        if let Some(process) = &self.process {
+            kill(Pid::from_raw(process.id().cast_signed()), signal)?;
+        }
+        Ok(())
+    }
+
+    fn host(&self) -> Result<&Host> {
+        Ok(&self.kernel.as_ref().context("the machine is off")?.host)
+    }
+
+    fn ballast(&self) -> PathBuf {
+        self.disk.path.join("ballast")
+    }
+}
+
+fn number(member: Member) -> u8 {
+    match member {
+        Member::Node(Side::A) => 1,
+        Member::Node(Side::B) => 2,
+        Member::Witness => 3,
+    }
+}
+
+fn ha_address(member: Member) -> String {
+    format!("198.18.0.{}", number(member))
+}

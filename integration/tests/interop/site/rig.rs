@@ -1,0 +1,274 @@
+//! The cluster on its network. Injects and repairs faults, and runs an operator's commands.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::reply::word;
+use integration::wait;
+use lab::cluster::Member;
+use lab::process::Process;
+use lab::topology::Side;
+use lab::traffic::unix_nanos;
+use nix::sys::signal::Signal;
+
+use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
+use super::layout::{LAN, Site};
+use super::machine::{Machine, tandem};
+use super::model::Model;
+use super::timeline::note;
+use super::topology::{DEVICE, Topology, port};
+
+pub(super) struct Rig {
+    machines: Vec<Machine>,
+    pub(super) topology: Topology,
+    /// The faults in effect, oldest first.
+    pub(super) faults: Vec<Fault>,
+}
+
+impl Rig {
+    /// Creates the cluster with the commands that `tandem setup` prints.
+    pub(super) fn start(site: Site, directory: &Path) -> Result<Self> {
+        let topology = Topology::build(site.layout, directory)?;
+        let mut rig = Self {
+            machines: Vec::new(),
+            topology,
+            faults: Vec::new(),
+        };
+        rig.apply()?;
+        let file = directory.join("site.conf");
+        fs::write(&file, site.layout.configuration()?)?;
+        let init = [
+            "init",
+            "--cluster",
+            "site",
+            "--router",
+            "pair",
+            "--configuration",
+            &file.to_string_lossy(),
+        ];
+        rig.add(Member::Node(Side::A), site, &init)?;
+        rig.add(
+            Member::Node(Side::B),
+            site,
+            &["join", "--token", &rig.token("node")?],
+        )?;
+        if site.has_witness {
+            rig.add(
+                Member::Witness,
+                site,
+                &["join", "--token", &rig.token("witness")?],
+            )?;
+        }
+        Ok(rig)
+    }
+
+    pub(super) fn model(&self) -> Model<'_> {
+        Model {
+            layout: self.topology.layout,
+            faults: &self.faults,
+        }
+    }
+
+    pub(super) fn node(&self, side: Side) -> Result<&Machine> {
+        self.machines
+            .iter()
+            .find(|it| it.member == Member::Node(side))
+            .context("no such node")
+    }
+
+    pub(super) fn inject(&mut self, fault: Fault) -> Result<()> {
+        note(format!("INJECT {fault:?}"));
+        self.faults.push(fault);
+        if let Fault::Node(side, fault) = fault {
+            if fault.cuts_power() {
+                self.cut_power(side)?;
+            } else if fault == NodeFault::DnsmasqKilled {
+                self.signal_dnsmasq(side, Signal::SIGKILL)?;
+            } else if fault == NodeFault::DnsmasqHung {
+                self.signal_dnsmasq(side, Signal::SIGSTOP)?;
+            }
+        }
+        self.apply()
+    }
+
+    pub(super) fn repair(&mut self, fault: Fault) -> Result<()> {
+        note(format!("REPAIR {fault:?}"));
+        self.faults.retain(|it| *it != fault);
+        if let Fault::Node(side, NodeFault::BootWithReadOnlyDisk) = fault {
+            self.cut_power(side)?;
+        }
+        self.apply()
+    }
+
+    /// Keeps full disks full. Fails if a member has exited by itself.
+    pub(super) fn poll(&mut self) -> Result<()> {
+        for fault in &self.faults {
+            if let Fault::Node(side, NodeFault::DiskFull) = fault {
+                self.node(*side)?.fill_disk()?;
+            }
+        }
+        self.machines
+            .iter_mut()
+            .try_for_each(Machine::check_running)
+    }
+
+    /// Starts a CLI command on a node's socket.
+    pub(super) fn spawn(&self, side: Side, words: &[&str]) -> Result<Process> {
+        let mut command = tandem();
+        command
+            .args(words)
+            .arg("--socket")
+            .arg(self.node(side)?.socket());
+        let output = self
+            .topology
+            .directory
+            .join(format!("cli-{}.out", unix_nanos()));
+        Ok(Process::start(
+            self.topology.switch.host(),
+            "cli",
+            command,
+            &output,
+        )?)
+    }
+
+    /// Runs a CLI command. Returns whether it succeeded, and its output.
+    pub(super) fn command(&self, side: Side, words: &[&str]) -> Result<(bool, String)> {
+        let mut process = self.spawn(side, words)?;
+        let status = wait::until(&words.join(" "), || Ok(process.ended()?))?;
+        Ok((status.success(), process.last_words(usize::MAX)))
+    }
+
+    /// Prints the status of both nodes, and copies the logs out of the sandbox.
+    pub(super) fn report(&self) -> Result<()> {
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("site/{}", unix_nanos()));
+        fs::create_dir_all(&folder)?;
+        for machine in &self.machines {
+            fs::copy(
+                machine.log(),
+                folder.join(machine.member.name()).with_extension("log"),
+            )?;
+        }
+        println!("\nThe complete logs are in {}", folder.display());
+        for side in Side::BOTH {
+            if !self.model().can_provide(side, &[]) {
+                println!("\nNode {} is not running.", side.name());
+                continue;
+            }
+            for view in ["ha", "alarms", "service-path", "dhcp"] {
+                let output = self
+                    .command(side, &["show", view])
+                    .map_or_else(|it| it.to_string(), |it| it.1);
+                println!("\n{}# tandem show {view}\n{output}", side.name());
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, member: Member, site: Site, words: &[&str]) -> Result<()> {
+        let mut machine = Machine::new(member, site, &self.topology)?;
+        machine.enrol(words)?;
+        self.machines.push(machine);
+        Ok(())
+    }
+
+    fn token(&self, kind: &str) -> Result<String> {
+        wait::until("a join token", || {
+            ensure!(
+                self.node(Side::A)?.socket().exists(),
+                "node a has no socket"
+            );
+            let (succeeded, output) =
+                self.command(Side::A, &["cluster", "token", "--kind", kind, "--json"])?;
+            ensure!(succeeded, "{output}");
+            Ok(Some(word(&serde_json::from_str(&output)?, "token")))
+        })
+    }
+
+    fn cut_power(&mut self, side: Side) -> Result<()> {
+        let machine = self
+            .machines
+            .iter_mut()
+            .find(|it| it.member == Member::Node(side));
+        machine
+            .context("no such node")?
+            .cut_power(&self.topology.switch)
+    }
+
+    fn signal_dnsmasq(&self, side: Side, signal: Signal) -> Result<()> {
+        let count = self.node(side)?.signal_dnsmasq(signal)?;
+        ensure!(
+            count > 0 || self.faults.len() > 1,
+            "a healthy node runs no dnsmasq"
+        );
+        Ok(())
+    }
+
+    /// Brings everything into the state that `self.faults` describes, so faults combine in any order.
+    fn apply(&mut self) -> Result<()> {
+        self.filter_ports()?;
+        let Self {
+            machines,
+            topology,
+            faults,
+        } = self;
+        for provider in &mut topology.providers {
+            let has = |fault| faults.contains(&Fault::Provider(provider.uplink.device, fault));
+            let is_down = has(ProviderFault::DhcpDown) || has(ProviderFault::LeaseRunsOut);
+            provider
+                .dhcp
+                .set_running(&provider.host, provider.uplink.uses_dhcp && !is_down)?;
+            provider.host.set(
+                "ipv4.ip_forward",
+                if has(ProviderFault::NoTransit) {
+                    "0"
+                } else {
+                    "1"
+                },
+            )?;
+        }
+        topology
+            .resolver
+            .set_running(&topology.internet, !faults.contains(&Fault::ResolverDown))?;
+        for machine in machines {
+            let own = match machine.member {
+                Member::Node(side) => faults::of_node(faults, side, topology.layout),
+                Member::Witness if faults.contains(&Fault::WitnessOff) => vec![NodeFault::PowerCut],
+                Member::Witness => Vec::new(),
+            };
+            machine.apply(&topology.switch, &own)?;
+        }
+        Ok(())
+    }
+
+    fn filter_ports(&self) -> Result<()> {
+        let mut ports = Vec::new();
+        for side in Side::BOTH {
+            for fault in faults::of_node(&self.faults, side, self.topology.layout) {
+                if let NodeFault::Link(device, fault) = fault {
+                    ports.push((port(side.name(), device), fault));
+                } else if let NodeFault::DeadVlan(vlan) = fault {
+                    ports.push((
+                        format!("{} vlan id {vlan}", port(side.name(), LAN)),
+                        LinkFault::Dead,
+                    ));
+                }
+            }
+        }
+        for fault in &self.faults {
+            if let Fault::Provider(device, ProviderFault::Dead) = fault {
+                ports.push((port(device, DEVICE), LinkFault::Dead));
+            }
+        }
+        let dead_or = |one_way| -> Vec<_> {
+            let matching = ports
+                .iter()
+                .filter(|(_, it)| [LinkFault::Dead, one_way].contains(it));
+            matching.map(|(port, _)| port.clone()).collect()
+        };
+        self.topology.drop_frames(
+            &dead_or(LinkFault::CannotSend),
+            &dead_or(LinkFault::CannotReceive),
+        )
+    }
+}

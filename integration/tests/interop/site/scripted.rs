@@ -1,0 +1,229 @@
+//! Cases with fixed faults. The properties apply to them as to a seeded run.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::wait;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+
+use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
+use super::layout::{HA, LAN, Layout, Site, WAN};
+use super::properties::LIMIT;
+use super::run::Run;
+use super::schedule::{ACTIVE, Round, STANDBY};
+use super::services::UDP_FLOW;
+use super::timeline::{note, since};
+use super::{status, variable};
+
+const DEAD_WAN: NodeFault = NodeFault::Link(WAN, LinkFault::Dead);
+/// The provider's lease time, and time for an expiry to violate a property.
+const BEYOND_THE_LEASE: Duration = Duration::from_secs(140);
+
+/// The gate's run. Its rounds are written out, because a seed's rounds change when the catalogue grows.
+pub(super) fn a_short_schedule(sandbox: &Sandbox) -> Result<()> {
+    Run::perform(sandbox, Site::new(Layout::Extended).with_witness(), |run| {
+        run.round(&Round {
+            faults: vec![
+                Fault::Node(ACTIVE, NodeFault::DnsmasqHung),
+                Fault::Node(STANDBY, NodeFault::Reboot),
+            ],
+            ..Round::default()
+        })?;
+        run.round(&Round {
+            faults: vec![Fault::Provider(WAN, ProviderFault::Dead)],
+            racing_commit: Some(STANDBY),
+            kill: Some(NodeFault::Killed),
+            ..Round::default()
+        })
+    })
+}
+
+pub(super) fn a_dead_wan_port_moves_the_role(sandbox: &Sandbox) -> Result<()> {
+    moves_the_role(sandbox, Site::new(Layout::Setup), &[DEAD_WAN])
+}
+
+pub(super) fn a_node_that_cannot_receive_gives_up_the_role(sandbox: &Sandbox) -> Result<()> {
+    let faults = [LAN, WAN].map(|it| NodeFault::Link(it, LinkFault::CannotReceive));
+    moves_the_role(sandbox, Site::new(Layout::Extended), &faults)
+}
+
+/// VLAN 20 carries no advertisements.
+pub(super) fn a_dead_vlan_moves_the_role(sandbox: &Sandbox) -> Result<()> {
+    moves_the_role(
+        sandbox,
+        Site::new(Layout::Office),
+        &[NodeFault::DeadVlan(20)],
+    )
+}
+
+pub(super) fn a_missing_dnsmasq_moves_the_role(sandbox: &Sandbox) -> Result<()> {
+    moves_the_role(
+        sandbox,
+        Site::new(Layout::Setup).with_witness(),
+        &[NodeFault::DnsmasqMissing],
+    )
+}
+
+pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    Run::perform(sandbox, Site::new(Layout::Setup), |run| {
+        keeps_the_role(run, |run, active| {
+            let fault = Fault::Node(active.other(), DEAD_WAN);
+            run.inject(fault)?;
+            await_report(run, fault)?;
+            let (succeeded, output) = run.rig.command(active, &["request", "ha", "switchover"])?;
+            ensure!(
+                !succeeded && output.contains("wan"),
+                "no refusal that names the interface: {output}"
+            );
+            run.await_services()?;
+            run.repair(fault)
+        })
+    })
+}
+
+pub(super) fn a_dead_provider_moves_no_role(sandbox: &Sandbox) -> Result<()> {
+    moves_no_role(sandbox, Fault::Provider(WAN, ProviderFault::Dead))
+}
+
+pub(super) fn a_dead_resolver_moves_no_role(sandbox: &Sandbox) -> Result<()> {
+    moves_no_role(sandbox, Fault::ResolverDown)
+}
+
+pub(super) fn saturated_cpus_move_no_role(sandbox: &Sandbox) -> Result<()> {
+    let (span, cpus) = (steady_span()?, std::thread::available_parallelism()?.get());
+    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
+        keeps_the_role(run, |run, _| {
+            note(format!("LOAD of two busy threads on each of {cpus} CPUs"));
+            let (start, has_ended) = (wait::now(), AtomicBool::new(false));
+            std::thread::scope(|scope| {
+                for _ in 0..2 * cpus {
+                    scope.spawn(|| {
+                        while since(start) < span && !has_ended.load(Ordering::Relaxed) {
+                            std::hint::spin_loop();
+                        }
+                    });
+                }
+                let outcome = run.hold(span);
+                has_ended.store(true, Ordering::Relaxed);
+                outcome
+            })
+        })
+    })
+}
+
+pub(super) fn the_wan_lease_outlasts_a_clock_step(sandbox: &Sandbox) -> Result<()> {
+    let site = Site {
+        steps_clocks: true,
+        ..Site::new(Layout::Setup)
+    };
+    fails_over_after_a_lease_time(sandbox, site, NodeFault::ClockStep { hours: -1 })
+}
+
+pub(super) fn the_wan_lease_outlasts_an_ha_link_cut(sandbox: &Sandbox) -> Result<()> {
+    fails_over_after_a_lease_time(
+        sandbox,
+        Site::new(Layout::Extended),
+        NodeFault::Link(HA, LinkFault::Pulled),
+    )
+}
+
+/// New connections and DNS must move to the second uplink.
+pub(super) fn the_wan_lease_runs_out(sandbox: &Sandbox) -> Result<()> {
+    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
+        let fault = Fault::Provider(WAN, ProviderFault::LeaseRunsOut);
+        run.inject(fault)?;
+        run.hold(BEYOND_THE_LEASE)?;
+        run.repair(fault)?;
+        run.recover().map(drop)
+    })
+}
+
+fn fails_over_after_a_lease_time(sandbox: &Sandbox, site: Site, fault: NodeFault) -> Result<()> {
+    Run::perform(sandbox, site, |run| {
+        let active = run.await_protected()?;
+        run.inject(Fault::Node(active, fault))?;
+        run.hold(BEYOND_THE_LEASE)?;
+        run.inject(Fault::Node(active, NodeFault::PowerCut))?;
+        run.await_services()
+    })
+}
+
+/// Gives the active node each fault in turn, and prints the outage.
+fn moves_the_role(sandbox: &Sandbox, site: Site, faults: &[NodeFault]) -> Result<()> {
+    Run::perform(sandbox, site, |run| {
+        for fault in faults {
+            let active = run.await_protected()?;
+            let fault = Fault::Node(active, *fault);
+            run.services.named(UDP_FLOW)?.record.lock().longest_gap = Duration::ZERO;
+            run.inject(fault)?;
+            run.until("the role to move", LIMIT, |run| {
+                status::active(&run.statuses())
+                    .filter(|it| it.side != active)
+                    .map(drop)
+            })?;
+            run.await_services()?;
+            let outage = run.services.named(UDP_FLOW)?.record.lock().longest_gap;
+            note(format!("OUTAGE of the UDP flow: {outage:.2?}"));
+            await_report(run, fault)?;
+            run.repair(fault)?;
+            ensure!(run.recover()? != active, "the role moved back");
+        }
+        Ok(())
+    })
+}
+
+fn moves_no_role(sandbox: &Sandbox, fault: Fault) -> Result<()> {
+    let span = steady_span()?;
+    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
+        keeps_the_role(run, |run, _| {
+            run.inject(fault)?;
+            run.hold(span)?;
+            run.repair(fault)
+        })
+    })
+}
+
+/// Runs `script` with the active node. Every takeover starts an epoch, so even a brief one is detected.
+fn keeps_the_role(
+    run: &mut Run<'_>,
+    script: impl FnOnce(&mut Run<'_>, Side) -> Result<()>,
+) -> Result<()> {
+    let role = |run: &mut Run<'_>| {
+        run.until("one active node", LIMIT, |run| {
+            status::active(&run.statuses()).map(|it| (it.side, it.epoch.clone()))
+        })
+    };
+    let before = role(run)?;
+    script(run, before.0)?;
+    run.recover()?;
+    let after = role(run)?;
+    ensure!(
+        before == after,
+        "the active node and epoch changed from {before:?} to {after:?}"
+    );
+    Ok(())
+}
+
+/// Waits until both nodes name `fault`, and neither says `protected`.
+fn await_report(run: &mut Run<'_>, fault: Fault) -> Result<()> {
+    let words = fault.causes(run.rig.topology.layout);
+    run.until(
+        &format!("both nodes to name one of {words:?}"),
+        LIMIT,
+        |run| {
+            let reports = run
+                .statuses()
+                .into_iter()
+                .filter(|it| !it.is_protected() && it.names(&words));
+            (reports.count() == 2).then_some(())
+        },
+    )
+}
+
+fn steady_span() -> Result<Duration> {
+    variable("TANDEM_SITE_STEADY_S", 600).map(Duration::from_secs)
+}
