@@ -1,9 +1,11 @@
 //! Connects the `dhcp` crate to the running configuration, the punt path and the peer.
 
+mod arp;
 mod dns;
 mod network;
 
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
 
 use ::dhcp::{Plan, Settings};
 use forwarding::{PuntService, Subscription};
@@ -29,7 +31,7 @@ pub(crate) fn start(
     subsystem: &mut Subsystem,
 ) -> Dhcp {
     let site = peer.site.clone();
-    let (plans, plan) = watch::channel(compile(&running.borrow_and_update(), &site));
+    let (plans, plan) = watch::channel(compile(&running.borrow_and_update(), &site, &[]));
     let [mut server, mut client] =
         [PuntService::DhcpServer, PuntService::DhcpClient].map(|it| handle.punt().subscribe(it));
     set_filters(&server, &client, &plan.borrow());
@@ -37,17 +39,27 @@ pub(crate) fn start(
         handle,
         peer,
         plan: plan.clone(),
+        arp: OnceLock::new(),
     };
     let services = Arc::new(::dhcp::start(settings, plan, network, clock, subsystem));
     let (receiver, mut shutdown) = (Arc::clone(&services), subsystem.shutdown());
     subsystem.spawn("dhcp", async move {
+        let mut resolvers = receiver.last_resolvers();
+        resolvers.mark_changed();
         loop {
+            let changed = async {
+                tokio::select! {
+                    result = running.changed() => result,
+                    result = resolvers.changed() => result,
+                }
+            };
             // Cancel safe: a frame is taken only when its branch wins.
             tokio::select! {
                 punted = server.next() => receiver.deliver(punted.interface, &punted.frame),
                 punted = client.next() => receiver.deliver(punted.interface, &punted.frame),
-                Ok(()) = running.changed() => {
-                    let plan = compile(&running.borrow_and_update(), &site);
+                Ok(()) = changed => {
+                    let last = resolvers.borrow_and_update().clone();
+                    let plan = compile(&running.borrow_and_update(), &site, &last);
                     set_filters(&server, &client, &plan);
                     plans.send_replace(plan);
                 }
@@ -83,11 +95,11 @@ pub(crate) fn missing_default_route(running: &Running, site: &Site) -> Option<St
         .then(|| format!("the default route ({} has no DHCP lease)", unbound.name))
 }
 
-fn compile(running: &Running, site: &Site) -> Arc<Plan> {
+fn compile(running: &Running, site: &Site, last_resolvers: &[IpAddr]) -> Arc<Plan> {
     let located = crate::plan::locate(&running.valid, &site.router, &site.node);
     Arc::new(
         located
-            .map(|(router, node)| Plan::new(router, node))
+            .map(|(router, node)| Plan::new(router, node, last_resolvers))
             .unwrap_or_default(),
     )
 }

@@ -1,12 +1,16 @@
 //! The DHCP server, relay agent and client and the DNS forwarder, against dhclient, dig and dnsmasq.
 
 mod client;
+mod clocks;
+mod daemons;
 pub(crate) mod programs;
 mod server;
+mod storage;
 
 use anyhow::{Result, ensure};
 use integration::reply::word;
 use integration::{Files, Pair, wait};
+use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::link::Plug;
@@ -17,11 +21,21 @@ use self::client::{
     a_colliding_lease_is_refused_and_a_new_address_is_applied,
     the_wan_lease_survives_a_failover_and_a_cold_start,
 };
+use self::clocks::{
+    an_expired_copy_of_the_wan_lease_keeps_its_sessions, clock_steps_change_no_lease,
+};
+use self::daemons::{
+    a_crash_loop_is_a_steady_fault, dns_outlasts_the_lease_that_named_the_resolver,
+    hung_daemons_restart_and_a_dead_resolver_is_reported,
+};
 use self::programs::Dhclient;
 use self::server::{
     a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts,
     a_node_with_an_old_or_damaged_file_leases_no_address_twice, leases_and_dns_survive_a_failover,
     the_relay_works_on_both_nodes, two_active_nodes_lease_no_address_twice,
+};
+use self::storage::{
+    a_rebuilt_pair_renews_old_leases_and_offers_other_addresses, full_disks_stop_no_lease,
 };
 use crate::TANDEM;
 
@@ -33,6 +47,19 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_relay_works_on_both_nodes),
     case!(the_wan_lease_survives_a_failover_and_a_cold_start),
     case!(a_colliding_lease_is_refused_and_a_new_address_is_applied),
+    case!(clock_steps_change_no_lease),
+    case!(an_expired_copy_of_the_wan_lease_keeps_its_sessions).slow(),
+    case!(hung_daemons_restart_and_a_dead_resolver_is_reported),
+    case!(a_crash_loop_is_a_steady_fault).slow(),
+    case!(dns_outlasts_the_lease_that_named_the_resolver).slow(),
+    case!(full_disks_stop_no_lease),
+    case!(a_rebuilt_pair_renews_old_leases_and_offers_other_addresses),
+];
+
+const MEMBERS: [Member; 3] = [
+    Member::Node(Side::A),
+    Member::Node(Side::B),
+    Member::Witness,
 ];
 
 const BASE: &str = "\
@@ -72,19 +99,32 @@ fn configuration(lines: &str) -> String {
 }
 
 fn start(sandbox: &Sandbox, lines: &str) -> Result<(Pair, Side)> {
-    start_with(sandbox, lines, "")
+    let mut pair = prepare(sandbox, lines, "")?;
+    launch(&mut pair)?;
+    let active = pair.ready()?;
+    Ok((pair, active))
 }
 
-/// Starts a pair whose nodes have the additional `keys` in `node.toml`.
-fn start_with(sandbox: &Sandbox, lines: &str, keys: &str) -> Result<(Pair, Side)> {
+/// Starts all members, without waiting for them.
+fn launch(pair: &mut Pair) -> Result<()> {
+    MEMBERS.into_iter().try_for_each(|it| pair.start(it))
+}
+
+/// The binary under test.
+fn program() -> String {
+    std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM.to_owned())
+}
+
+/// Prepares a pair whose nodes have the additional `keys` in `node.toml`.
+fn prepare(sandbox: &Sandbox, lines: &str, keys: &str) -> Result<Pair> {
     let edit = |name: &str, text: &str| match name {
         "site.conf" => configuration(lines),
         "node.toml" if text.contains("configuration =") => [keys, text].concat(),
         _ => text.to_owned(),
     };
-    Pair::start_all(
+    Pair::prepare(
         sandbox,
-        TANDEM,
+        &program(),
         Files {
             edit: &edit,
             ..Files::default()

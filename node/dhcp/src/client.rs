@@ -15,10 +15,15 @@ use self::lease::Refusal;
 use crate::datagram::{BROADCAST, Outgoing};
 
 const FIRST_RETRY_MS: u64 = 2_000;
-/// Retransmissions slow down to one per 64 s.
+/// With a lease, retransmissions slow down to one per 64 s.
 const MAX_DOUBLINGS: u32 = 5;
-/// Unanswered requests after which the client abandons an offer or a verification.
-const MAX_REQUESTS: u32 = 4;
+/// Without a lease the site may be offline, so the client must find a returning server soon.
+const MAX_DISCOVER_RETRY_MS: u64 = 6_000;
+/// Unanswered requests after which the client abandons an offer.
+const MAX_REQUESTS: u32 = 2;
+/// How long a new client keeps the address of an expired lease, which the peer may have renewed.
+/// It asks for a confirmation during the first half, and then for a new lease on that address.
+const HOLD_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum State {
@@ -47,6 +52,9 @@ pub(crate) struct Client {
     pub(crate) mac: MacAddr,
     /// Why the last offer was not taken.
     pub(crate) refusal: Option<Refusal>,
+    /// The lease that a server last granted or refused to this client.
+    pub(crate) answer: Option<Lease>,
+    started_ms: u64,
     id: Vec<u8>,
     state: State,
     xid: u32,
@@ -57,10 +65,12 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(mac: MacAddr, id: Vec<u8>) -> Self {
+    pub(crate) fn new(mac: MacAddr, id: Vec<u8>, now_ms: u64) -> Self {
         Self {
             mac,
             refusal: None,
+            answer: None,
+            started_ms: now_ms,
             id,
             state: State::Verifying,
             xid: 0,
@@ -80,6 +90,32 @@ impl Client {
         }
     }
 
+    /// Whether the node may still use the address of `lease`.
+    pub(crate) fn may_use(&self, lease: &Lease, now_ms: u64) -> bool {
+        self.is_valid(lease, HOLD_MS, now_ms)
+    }
+
+    fn is_valid(&self, lease: &Lease, hold_ms: u64, now_ms: u64) -> bool {
+        !lease.is_withdrawn() && now_ms < lease.expires_ms.max(self.started_ms + hold_ms)
+    }
+
+    fn next_state(&self, lease: Option<&Lease>, now_ms: u64) -> State {
+        match (self.state, lease) {
+            (State::Requesting { .. }, None) if self.attempts <= MAX_REQUESTS => self.state,
+            (_, None) => State::Selecting,
+            (State::Selecting | State::Requesting { .. }, Some(_)) => State::Verifying,
+            // The timers of a stored lease are estimates, so only an answer leads to `Bound`.
+            (State::Verifying, Some(lease))
+                if self.attempts <= MAX_REQUESTS || now_ms < lease.renews_ms =>
+            {
+                State::Verifying
+            }
+            (_, Some(lease)) if now_ms >= lease.rebinds_ms => State::Rebinding,
+            (_, Some(lease)) if now_ms >= lease.renews_ms => State::Renewing,
+            (_, Some(_)) => State::Bound,
+        }
+    }
+
     /// The message that is due. `last` is the stored lease, which may have expired.
     pub(crate) fn poll(
         &mut self,
@@ -87,18 +123,8 @@ impl Client {
         now_ms: u64,
         random: u32,
     ) -> Option<Outgoing> {
-        let lease = last.filter(|it| now_ms < it.expires_ms);
-        let state = match (self.state, lease) {
-            (State::Requesting { .. }, None) | (State::Verifying, Some(_))
-                if self.attempts <= MAX_REQUESTS =>
-            {
-                self.state
-            }
-            (_, None) => State::Selecting,
-            (_, Some(lease)) if now_ms >= lease.rebinds_ms => State::Rebinding,
-            (_, Some(lease)) if now_ms >= lease.renews_ms => State::Renewing,
-            (_, Some(_)) => State::Bound,
-        };
+        let lease = last.filter(|it| self.is_valid(it, HOLD_MS / 2, now_ms));
+        let state = self.next_state(lease, now_ms);
         if state != self.state {
             self.enter(state);
         }
@@ -109,8 +135,11 @@ impl Client {
             self.xid = random;
         }
         self.sent_ms = now_ms;
-        self.delay_ms =
-            (FIRST_RETRY_MS << self.attempts.min(MAX_DOUBLINGS)) + u64::from(random % 1_000);
+        let limit_ms = lease.map_or(MAX_DISCOVER_RETRY_MS, |it| {
+            (it.expires_ms.saturating_sub(now_ms) / 2).max(FIRST_RETRY_MS)
+        });
+        self.delay_ms = (FIRST_RETRY_MS << self.attempts.min(MAX_DOUBLINGS)).min(limit_ms)
+            + u64::from(random % 1_000);
         self.attempts += 1;
 
         let kind = if state == State::Selecting {

@@ -2,6 +2,7 @@
 
 pub(crate) mod dhcp;
 pub(crate) mod dns;
+mod health;
 mod namespace;
 mod supervisor;
 

@@ -1,33 +1,128 @@
-//! The lease file: a magic string, a version byte, the table in postcard, and a CRC-32 of all that.
+//! The lease file: a magic string, a version byte, the table and its timers in postcard, and a
+//! CRC-32 of all that. Older builds write no timers, and ignore them.
 
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use nix::unistd::{AccessFlags, access};
+use serde::{Deserialize, Serialize};
+
 use crate::table::Durable;
+use crate::time::{MAX_PLAUSIBLE_MS, Now, Remaining};
 
 const MAGIC: &[u8] = b"tandem-leases";
 const VERSION: u8 = 1;
 
-pub(crate) fn encode(durable: &Durable) -> io::Result<Vec<u8>> {
-    let mut bytes =
-        postcard::to_extend(durable, [MAGIC, &[VERSION]].concat()).map_err(io::Error::other)?;
+/// The time since the machine's boot, which measures how long a restarted process was stopped.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Uptime {
+    boot_id: String,
+    ms: u64,
+}
+
+impl Uptime {
+    pub(crate) fn read() -> Option<Self> {
+        let text = std::fs::read_to_string("/proc/uptime").ok()?;
+        let hundredths: u64 = text.split(' ').next()?.replace('.', "").parse().ok()?;
+        Some(Self {
+            boot_id: std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?,
+            ms: hundredths * 10,
+        })
+    }
+}
+
+/// The clocks and timers at the time of writing.
+#[derive(Default, Deserialize, Serialize)]
+struct Timers {
+    unix_ms: u64,
+    uptime: Option<Uptime>,
+    server: Remaining,
+    client: Remaining,
+}
+
+impl Timers {
+    /// A granted lease must not end early, so its timer loses only time that has certainly passed.
+    /// The client's lease must not end late, so its timer also follows a plausible wall clock.
+    fn start(self, durable: &mut Durable, now: Now, uptime: Option<Uptime>) {
+        let same_boot = self
+            .uptime
+            .zip(uptime)
+            .filter(|(old, new)| old.boot_id == new.boot_id);
+        let certain_ms = same_boot.map_or(0, |(old, new)| new.ms.saturating_sub(old.ms));
+        let wall_ms = now
+            .unix_ms
+            .checked_sub(self.unix_ms)
+            .filter(|it| *it < MAX_PLAUSIBLE_MS);
+        let before = |ms| Now {
+            ms: now.ms.saturating_sub(ms),
+            ..now
+        };
+        self.server
+            .start(durable.server_timers(), before(certain_ms));
+        self.client.start(
+            durable.client_timers(),
+            before(certain_ms.max(wall_ms.unwrap_or(0))),
+        );
+    }
+}
+
+pub(crate) fn encode(
+    durable: &mut Durable,
+    now: Now,
+    uptime: Option<Uptime>,
+) -> io::Result<Vec<u8>> {
+    let timers = Timers {
+        unix_ms: now.unix_ms,
+        uptime,
+        server: Remaining::of(durable.server_timers(), now.ms),
+        client: Remaining::of(durable.client_timers(), now.ms),
+    };
+    let mut bytes = postcard::to_extend(&(durable, timers), [MAGIC, &[VERSION]].concat())
+        .map_err(io::Error::other)?;
     bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
     Ok(bytes)
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> io::Result<Durable> {
+pub(crate) fn decode(bytes: &[u8], now: Now, uptime: Option<Uptime>) -> io::Result<Durable> {
     let intact = bytes
         .split_last_chunk()
         .filter(|(body, sum)| crc32fast::hash(body).to_be_bytes() == **sum);
-    match intact.and_then(|(body, _)| body.strip_prefix(MAGIC)) {
-        Some([VERSION, table @ ..]) => postcard::from_bytes(table).map_err(io::Error::other),
+    let (mut durable, rest) = match intact.and_then(|(body, _)| body.strip_prefix(MAGIC)) {
+        Some([VERSION, table @ ..]) => postcard::take_from_bytes(table).map_err(io::Error::other),
         Some([version, ..]) => Err(io::Error::other(format!(
             "format version {version} is not supported"
         ))),
-        Some([]) | None => Err(io::Error::other("the checksum is wrong")),
-    }
+        Some([]) | None => Err(io::Error::new(
+            ErrorKind::InvalidData,
+            "the checksum is wrong",
+        )),
+    }?;
+    let timers = match rest {
+        [] => Timers {
+            unix_ms: now.unix_ms,
+            ..Timers::default()
+        },
+        _ => postcard::from_bytes(rest).map_err(io::Error::other)?,
+    };
+    timers.start(&mut durable, now, uptime);
+    Ok(durable)
+}
+
+pub(crate) fn read(path: &Path, now: Now) -> io::Result<Durable> {
+    decode(&std::fs::read(path)?, now, Uptime::read())
+}
+
+/// Whether an error of [`read`] means that the file holds nothing worth keeping.
+pub(crate) fn is_lost(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
+}
+
+/// Whether the last write may have failed: it left its temporary file, or the disk is read-only.
+pub(crate) fn may_be_outdated(path: &Path) -> bool {
+    path.with_extension("new").exists()
+        || access(&path.with_file_name("."), AccessFlags::W_OK).is_err()
 }
 
 /// Replaces the file atomically and syncs it.
@@ -50,23 +145,76 @@ mod tests {
     use super::*;
     use crate::table::{Host, Table};
 
-    #[test]
-    fn the_format_is_fixed_and_all_damage_is_detected() {
+    const ADDRESS: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 2, 9);
+    const RELEASED: &[u8] = b"tandem-leases\x01\0\x01\xc0\0\x02\x09\x05\x01\x07\x02\x02\x02\x02\x02\x02\x01a\x06\0\0\0\0\0\x01\xc0\0\x02\x09\0\0";
+
+    fn one_lease(now: Now, lease_ms: u64) -> Durable {
         let mut table = Table::new(Durable::default(), 0);
         let host = Host {
             id: vec![7],
             mac: types::MacAddr([2; 6]),
             name: "a".into(),
         };
-        table.grant([192, 0, 2, 9].into(), &host, 5, 6);
-        let bytes = encode(table.unsaved().unwrap()).unwrap();
-        let expected = b"tandem-leases\x01\0\x01\xc0\0\x02\x09\x05\x01\x07\x02\x02\x02\x02\x02\x02\x01a\x06\0\0\0\0\0\x01\xc0\0\x02\x09\0\0";
-        assert_eq!(&bytes[..bytes.len() - 4], expected);
-        assert_eq!(decode(&bytes).ok().as_ref(), table.unsaved());
+        table.grant(ADDRESS, &host, now, lease_ms);
+        table.unsaved().unwrap().clone()
+    }
+
+    fn ends_ms(bytes: &[u8], now: Now, uptime: Option<Uptime>) -> u64 {
+        Table::new(decode(bytes, now, uptime).unwrap(), 0)
+            .get(ADDRESS)
+            .unwrap()
+            .ends_ms()
+    }
+
+    #[test]
+    fn the_format_is_fixed_and_all_damage_is_detected() {
+        let now = Now::at(5);
+        let mut durable = one_lease(now, 1);
+        let bytes = encode(&mut durable, now, None).unwrap();
+        let body = &bytes[..bytes.len() - 4];
+        assert_eq!(body, [RELEASED, b"\x05\0\x03\x02\x09\x09\0"].concat());
+        assert_eq!(decode(&bytes, now, None).unwrap(), durable);
+        // A build without timers reads the file this way.
+        assert_eq!(postcard::from_bytes(&body[MAGIC.len() + 1..]), Ok(durable));
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode(&damaged).is_err() && decode(&bytes[..bit / 8]).is_err());
+            for bytes in [&damaged, &bytes[..bit / 8]] {
+                assert!(is_lost(&decode(bytes, now, None).unwrap_err()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_without_timers_follows_the_wall_clock() {
+        let bytes = [RELEASED, &crc32fast::hash(RELEASED).to_be_bytes()].concat();
+        assert_eq!(
+            ends_ms(
+                &bytes,
+                Now {
+                    ms: 100,
+                    unix_ms: 2
+                },
+                None
+            ),
+            104
+        );
+    }
+
+    #[test]
+    fn a_granted_lease_loses_only_the_time_that_has_certainly_passed() {
+        let uptime = |id: &str, ms| {
+            Some(Uptime {
+                boot_id: id.to_owned(),
+                ms,
+            })
+        };
+        let then = Now::at(1 << 40);
+        let bytes = encode(&mut one_lease(then, 900), then, uptime("a", 100)).unwrap();
+        for unix_ms in [0, then.unix_ms + 3_600_000, 1 << 41] {
+            let now = Now { ms: 5_000, unix_ms };
+            assert_eq!(ends_ms(&bytes, now, uptime("a", 300)), 5_700);
+            assert_eq!(ends_ms(&bytes, now, uptime("b", 300)), 5_900);
         }
     }
 }

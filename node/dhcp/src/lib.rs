@@ -7,8 +7,8 @@
 //!                        └─► relay
 //! ```
 //!
-//! `table`, `server`, `client` and `relay` do no I/O. Times are milliseconds of Unix time, because
-//! leases outlive the process. `docs/design/dhcp.md` explains why no address is leased twice.
+//! `table`, `server`, `probe`, `client`, `relay` and `resolvers` do no I/O. Times are monotonic
+//! milliseconds unless stated. `docs/design/dhcp.md` explains why no address is leased twice.
 
 #![forbid(unsafe_code)]
 
@@ -18,17 +18,21 @@ mod dnsmasq;
 mod file;
 mod network;
 mod plan;
+mod probe;
 mod relay;
+mod resolvers;
 mod server;
 mod service;
 mod status;
 mod store;
 mod table;
+mod time;
 
 pub use client::Lease;
 pub use dnsmasq::dns::query_source;
 pub use network::{Network, Task};
 pub use plan::Plan;
+pub use resolvers::DnsTraffic;
 pub use service::{Handle, Leases, Settings, start};
 pub use status::{ClientStatus, Counters, Fault, Granted, Status};
 pub use store::Peer;

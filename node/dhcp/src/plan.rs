@@ -30,14 +30,20 @@ pub struct Plan {
     pub(crate) served: Vec<Ipv4Net>,
     /// The configured IPv4 subnets.
     pub(crate) subnets: Vec<Ipv4Net>,
+    /// The interfaces with a DNS forwarder that follow the active role.
+    pub(crate) shared_forwarders: Vec<Giid>,
     names: BTreeMap<Giid, Name>,
 }
 
 impl Plan {
-    /// The plan of `node`.
-    pub fn new(router: &Router, node: &Node) -> Self {
+    /// The plan of `node`. It uses `last_resolvers` if the router has none.
+    pub fn new(router: &Router, node: &Node, last_resolvers: &[IpAddr]) -> Self {
         let mut plan = Self {
-            resolvers: router.resolvers.clone(),
+            resolvers: if router.resolvers.is_empty() {
+                last_resolvers.to_vec()
+            } else {
+                router.resolvers.clone()
+            },
             share: match router.nodes.iter().find(|other| other.name != node.name) {
                 None => Share::All,
                 Some(other) if node.name < other.name => Share::Even,
@@ -55,6 +61,9 @@ impl Plan {
         for device in &node.device_interfaces {
             for interface in &device.network_interfaces {
                 plan.add(interface);
+                if interface.dns_forwarder && device.is_shared() {
+                    plan.shared_forwarders.push(interface.giid);
+                }
                 if interface.dhcp == Dhcp::Client {
                     // Both nodes must send the same identifier, even from different MAC addresses.
                     let id = match device.virtual_mac_v4() {

@@ -6,7 +6,7 @@ mod forwarder;
 mod servers;
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -21,13 +21,15 @@ use self::context::Context;
 use crate::datagram::Incoming;
 use crate::network::{Network, Task};
 use crate::plan::Plan;
+use crate::relay;
 use crate::status::{self, Fault, Granted, Status};
 use crate::store::Store;
-use crate::table::{Acknowledgement, Durable, GRACE_MS, Share, Table, Update};
-use crate::{file, relay};
+use crate::table::{Acknowledgement, Share, Update};
 
 /// Messages that may wait for the server or the clients. Further ones are dropped as `queue-full`.
 const QUEUE_LEN: usize = 1_024;
+/// How often the timers in an unchanged lease file are updated. A reboot resumes from them.
+const REFRESH_MS: u64 = 600_000;
 
 /// The current leases of the DHCP clients.
 pub type Leases = BTreeMap<Giid, LeasedAddress>;
@@ -38,7 +40,7 @@ pub struct Settings {
     pub program: PathBuf,
     /// The lease file.
     pub file: PathBuf,
-    /// Whether the router is new, so that a missing file means that there are no leases.
+    /// Whether the router is new or restored, so that a missing file is no fault.
     pub is_new: bool,
 }
 
@@ -58,12 +60,13 @@ pub fn start<N: Network>(
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> Handle<N> {
-    let table = load(&settings, &plan.borrow(), clock.unix_millis());
+    let store = Store::open(settings.file, settings.is_new, &plan.borrow(), clock);
     let context = Arc::new(Context {
         network: Arc::new(network),
         plan,
         clock,
-        store: Store::new(settings.file, table),
+        store,
+        last_resolvers: watch::Sender::default(),
         program: settings.program,
         status: watch::Sender::default(),
     });
@@ -102,36 +105,20 @@ pub fn start<N: Network>(
     }
 }
 
-fn load(settings: &Settings, plan: &Plan, now_ms: u64) -> Table {
-    let mut table = match std::fs::read(&settings.file).and_then(|bytes| file::decode(&bytes)) {
-        Ok(durable) => Table::new(durable, rand::random()),
-        Err(error) => {
-            let mut table = Table::new(Durable::default(), rand::random());
-            let is_expected = settings.is_new && error.kind() == ErrorKind::NotFound;
-            if let Some(seconds) = plan
-                .servers
-                .values()
-                .map(|it| it.lease_seconds)
-                .max()
-                .filter(|_| !is_expected)
-            {
-                tracing::warn!(%error, file = %settings.file.display(), "cannot read the DHCP leases");
-                table.mark_incomplete(now_ms + u64::from(seconds) * 1_000 + GRACE_MS);
-            }
-            table
-        }
-    };
-    table.set_share(plan.share);
-    table
-}
-
 /// Sends changes to the peer once a second. Empty updates detect a peer that has restarted.
 async fn replicate<N: Network>(context: Arc<Context<N>>) {
+    let mut refreshed = context.now();
     loop {
-        let (plan, now_ms) = (context.plan(), context.clock.unix_millis());
+        let (plan, now) = (context.plan(), context.now());
         let mut table = context.store.table.lock().await;
         table.set_share(plan.share);
-        table.prune(|ip| plan.served.iter().any(|it| it.contains(&ip)), now_ms);
+        table.prune(|ip| plan.served.iter().any(|it| it.contains(&ip)), now.ms);
+        if plan.has_leases
+            && (now.ms >= refreshed.ms + REFRESH_MS || now.has_stepped_since(refreshed))
+        {
+            table.set_saved(false);
+            refreshed = now;
+        }
         drop(table);
         let replicates = plan.has_leases && plan.share != Share::All;
         if replicates {
@@ -141,7 +128,7 @@ async fn replicate<N: Network>(context: Arc<Context<N>>) {
         let table = context.store.table.lock().await;
         context.status.send_modify(|status| {
             status.is_synchronized = replicates.then_some(table.is_synchronized);
-            status.is_incomplete = table.is_incomplete(now_ms);
+            status.is_incomplete = table.is_incomplete(now.ms);
         });
         drop(table);
         context.tick(&plan).await;
@@ -194,15 +181,17 @@ impl<N: Network> Handle<N> {
 
     /// Merges and saves an update from the peer.
     pub async fn receive(&self, update: &Update) -> Option<Acknowledgement> {
-        self.context
-            .store
-            .receive(update, self.context.clock.unix_millis())
-            .await
+        self.context.store.receive(update).await
     }
 
     /// The addresses that belong in the running configuration.
     pub fn leases(&self) -> watch::Receiver<Leases> {
         self.leases.clone()
+    }
+
+    /// The resolvers of each client's last lease, even if that has ended, for [`Plan::new`].
+    pub fn last_resolvers(&self) -> watch::Receiver<Vec<IpAddr>> {
+        self.context.last_resolvers.subscribe()
     }
 
     /// The current plan.
@@ -229,7 +218,7 @@ impl<N: Network> Handle<N> {
         status::granted(
             &self.plan(),
             &*self.context.store.table.lock().await,
-            self.context.clock.unix_millis(),
+            self.context.now(),
         )
     }
 }

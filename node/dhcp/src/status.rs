@@ -8,6 +8,7 @@ use types::{Giid, MacAddr};
 use crate::client::Lease;
 use crate::plan::Plan;
 use crate::table::Table;
+use crate::time::Now;
 
 /// A snapshot of the services.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +21,7 @@ pub struct Status {
     pub clients: BTreeMap<Giid, ClientStatus>,
     pub(crate) dhcp_error: Option<String>,
     pub(crate) dns_error: Option<String>,
+    pub(crate) resolver_error: Option<String>,
     pub(crate) is_incomplete: bool,
     /// When a client last found no free address, if that was recent.
     pub(crate) exhausted_ms: BTreeMap<Giid, u64>,
@@ -41,7 +43,7 @@ pub struct Counters {
 pub struct ClientStatus {
     /// A state of RFC 2131; `None` on the standby or without a link.
     pub state: Option<&'static str>,
-    /// The lease in use.
+    /// The lease in use, in Unix time. The standby's copy may have expired.
     pub lease: Option<Lease>,
     pub(crate) refusal: Option<String>,
 }
@@ -95,10 +97,17 @@ impl Status {
                 );
             }
         }
+        if let Some(error) = &self.resolver_error {
+            add("dns-no-resolver", "DNS", error.clone());
+        }
         if let Some(error) = write_error.filter(|_| plan.has_leases) {
-            add("dhcp-lease-file", "", error);
+            add(
+                "dhcp-lease-file",
+                "",
+                format!("{error}; this node keeps new leases in memory"),
+            );
         } else if self.is_incomplete && !plan.servers.is_empty() {
-            add("dhcp-lease-file", "", "the lease file was lost; new leases wait for the other node, or for one lease time".to_owned());
+            add("dhcp-lease-file", "", "the lease file was lost; only ARP probes protect its leases until the other node answers".to_owned());
         }
         for name in self.exhausted_ms.keys().map(|it| plan.name(*it)) {
             add(
@@ -128,12 +137,12 @@ impl Status {
 }
 
 /// The unexpired leases of the servers in `plan`.
-pub(crate) fn granted(plan: &Plan, table: &Table, now_ms: u64) -> Vec<Granted> {
+pub(crate) fn granted(plan: &Plan, table: &Table, now: Now) -> Vec<Granted> {
     let mut leases = Vec::new();
     for (interface, server) in &plan.servers {
         let current = table
             .in_subnet(server.address)
-            .filter(|(_, it)| it.expires_ms() > now_ms);
+            .filter(|(_, it)| it.ends_ms() > now.ms);
         leases.extend(current.map(|(address, it)| Granted {
             interface: *interface,
             address,
@@ -141,7 +150,7 @@ pub(crate) fn granted(plan: &Plan, table: &Table, now_ms: u64) -> Vec<Granted> {
             id: it.host.id.clone(),
             name: it.host.name.clone(),
             is_declined: it.is_declined,
-            expires_ms: it.expires_ms(),
+            expires_ms: it.ends_unix_ms(now),
         }));
     }
     leases

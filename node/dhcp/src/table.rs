@@ -2,12 +2,14 @@
 //!
 //! Each address has one owner among the two nodes. Only the owner assigns it to a host; either
 //! node renews the assignment. The owner reassigns the address only after the other node has
-//! retired its copy. The caller must save [`Table::unsaved`] before it sends any message.
+//! retired its copy. The caller tries to save [`Table::unsaved`] before it sends any message.
 
 mod binding;
 mod exchange;
+mod recovery;
 #[cfg(test)]
 mod tests;
+mod uplink;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -18,7 +20,9 @@ use types::Giid;
 
 pub(crate) use self::binding::{Binding, GRACE_MS, Host};
 pub use self::exchange::{Acknowledgement, Update};
-use crate::client::Lease;
+use self::recovery::Recovery;
+use self::uplink::Uplink;
+use crate::time::{Now, Timed, Timer};
 
 /// How long an expired binding is kept once its address has left the configuration.
 const RETENTION_MS: u64 = 7 * 86_400_000;
@@ -52,13 +56,6 @@ pub(crate) enum Availability {
     Taken,
 }
 
-/// The DHCP client's lease on one interface. The higher version wins.
-#[derive(Clone, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-struct Uplink {
-    version: u64,
-    lease: Option<Lease>,
-}
-
 /// The contents of the lease file.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Durable {
@@ -67,8 +64,21 @@ pub(crate) struct Durable {
     /// Bindings that were never sent to the peer, which therefore cannot renew them.
     private: BTreeSet<Ipv4Addr>,
     uplinks: BTreeMap<Giid, Uplink>,
-    /// Leases from a lost file may be valid until then.
+    /// Leases from a lost file may be valid until this Unix time.
     incomplete_until_ms: u64,
+    #[serde(skip)]
+    incomplete: Timer,
+}
+
+impl Durable {
+    pub(crate) fn server_timers(&mut self) -> impl Iterator<Item = Timed<'_>> {
+        let bindings = self.bindings.values_mut().flat_map(Binding::timers);
+        bindings.chain([(self.incomplete_until_ms, &mut self.incomplete)])
+    }
+
+    pub(crate) fn client_timers(&mut self) -> impl Iterator<Item = Timed<'_>> {
+        self.uplinks.values_mut().map(Uplink::timed)
+    }
 }
 
 /// The leases and the progress of their replication.
@@ -76,6 +86,7 @@ pub(crate) struct Durable {
 pub(crate) struct Table {
     durable: Durable,
     is_saved: bool,
+    recovery: Recovery,
     /// Differs between starts of the node.
     incarnation: u64,
     peer_incarnation: Option<u64>,
@@ -90,6 +101,7 @@ impl Table {
         Self {
             durable,
             is_saved: false,
+            recovery: Recovery::default(),
             incarnation,
             peer_incarnation: None,
             pending: BTreeSet::new(),
@@ -98,8 +110,8 @@ impl Table {
     }
 
     /// The state to write, if it has changed.
-    pub(crate) fn unsaved(&self) -> Option<&Durable> {
-        (!self.is_saved).then_some(&self.durable)
+    pub(crate) fn unsaved(&mut self) -> Option<&mut Durable> {
+        (!self.is_saved).then_some(&mut self.durable)
     }
 
     pub(crate) fn set_saved(&mut self, is_saved: bool) {
@@ -118,16 +130,6 @@ impl Table {
         }
     }
 
-    /// Stops new assignments until the peer has sent its table, or until `until_ms`.
-    pub(crate) fn mark_incomplete(&mut self, until_ms: u64) {
-        self.durable.incomplete_until_ms = until_ms;
-        self.is_saved = false;
-    }
-
-    pub(crate) fn is_incomplete(&self, now_ms: u64) -> bool {
-        self.durable.share != Share::All && now_ms < self.durable.incomplete_until_ms
-    }
-
     pub(crate) fn get(&self, address: Ipv4Addr) -> Option<&Binding> {
         self.durable.bindings.get(&address)
     }
@@ -142,7 +144,7 @@ impl Table {
 
     pub(crate) fn availability(&self, address: Ipv4Addr, id: &[u8], now_ms: u64) -> Availability {
         let share = self.durable.share;
-        let is_owner = share.owns(address) && !self.is_incomplete(now_ms);
+        let is_owner = share.owns(address) && !self.awaits_peer(now_ms);
         if let Some(binding) = self.get(address) {
             let peer_cannot_renew = share == Share::All
                 || binding.is_retired
@@ -162,14 +164,14 @@ impl Table {
         }
     }
 
-    /// Records a lease. The address must be assigned to `host`, free, or its static assignment.
-    pub(crate) fn grant(&mut self, address: Ipv4Addr, host: &Host, now_ms: u64, expires_ms: u64) {
+    /// Records a lease. The address must be assigned to `host`, free, adopted or static.
+    pub(crate) fn grant(&mut self, address: Ipv4Addr, host: &Host, now: Now, lease_ms: u64) {
         let share = self.durable.share;
-        if self.availability(address, &host.id, now_ms) != Availability::Assigned {
+        if self.availability(address, &host.id, now.ms) != Availability::Assigned {
             let old = self.get(address);
             let mut binding = Binding {
                 // The time keeps generations ascending after the loss of a lease file.
-                generation: old.map_or(0, |it| it.generation + 1).max(now_ms),
+                generation: old.map_or(0, |it| it.generation + 1).max(now.unix_ms),
                 host: host.clone(),
                 grants: old.map(|it| it.grants).unwrap_or_default(),
                 is_retired: false,
@@ -181,10 +183,13 @@ impl Table {
             self.durable.bindings.insert(address, binding);
             self.durable.private.insert(address);
         }
+        self.recovery.unconfirmed.remove(&address);
+        // The step differs between starts, so that an outdated file does not repeat a version.
+        let step = 1 + self.incarnation % 1_000;
         self.change(address, |binding| {
             let [first, second] = &mut binding.grants;
             let grant = if share == Share::Odd { second } else { first };
-            grant.expires_ms = expires_ms.max(grant.expires_ms + 1);
+            grant.extend(now, lease_ms, step);
             if share.owns(address) && !host.name.is_empty() && binding.host != *host {
                 binding.generation += 1;
                 binding.host = host.clone();
@@ -211,20 +216,6 @@ impl Table {
             self.pending.remove(&address);
             self.is_saved = false;
         }
-    }
-
-    /// The DHCP client's last lease on `interface`, which may have expired.
-    pub(crate) fn uplink(&self, interface: Giid) -> Option<&Lease> {
-        self.durable.uplinks.get(&interface)?.lease.as_ref()
-    }
-
-    pub(crate) fn set_uplink(&mut self, interface: Giid, lease: Option<Lease>, now_ms: u64) {
-        let uplink = self.durable.uplinks.entry(interface).or_default();
-        *uplink = Uplink {
-            version: now_ms.max(uplink.version + 1),
-            lease,
-        };
-        self.is_saved = false;
     }
 
     fn change(&mut self, address: Ipv4Addr, edit: impl FnOnce(&mut Binding)) {

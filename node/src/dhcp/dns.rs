@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ::dhcp::{Plan, query_source};
+use ::dhcp::{DnsTraffic, Plan, query_source};
 use forwarding::{PuntHandle, PuntService, PuntSocket, PuntVerdict, Subscription, flow_of};
 use tokio::sync::watch;
 use types::{DropReason, Endpoint, MacAddr};
@@ -16,18 +16,26 @@ pub(super) async fn carry(
     mut socket: PuntSocket,
     punt: PuntHandle,
     mut plan: watch::Receiver<Arc<Plan>>,
+    traffic: DnsTraffic,
 ) {
     let mut packets = punt.subscribe(PuntService::Dns);
     plan.mark_changed();
+    let send = |frame: &mut [u8], offload| {
+        traffic.outbound(frame);
+        punt.send_routed(frame, offload);
+    };
     loop {
         // Cancel safe: a frame is taken only when its branch wins.
         tokio::select! {
             Ok(()) = plan.changed() => set_filter(&packets, Arc::clone(&plan.borrow_and_update())),
             mut punted = packets.next() => match address_to_forwarder(&mut punted.frame) {
-                Some(()) => socket.send(&punted.frame, punted.offload),
+                Some(()) => {
+                    traffic.inbound(&punted.frame);
+                    socket.send(&punted.frame, punted.offload);
+                }
                 None => punt.count_drop(DropReason::Malformed),
             },
-            received = socket.receive(|frame, offload| punt.send_routed(frame, offload)) => {
+            received = socket.receive(send) => {
                 if let Err(error) = received {
                     return tracing::error!(%error, "cannot receive from the DNS forwarder");
                 }

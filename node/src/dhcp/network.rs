@@ -1,15 +1,19 @@
 //! Implements the `dhcp` crate's access to the data plane and the peer.
 
 use std::io;
-use std::sync::Arc;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ::dhcp::{Acknowledgement, Network, Peer, Plan, Task, Update};
+use ::dhcp::{Acknowledgement, DnsTraffic, Network, Peer, Plan, Task, Update};
 use forwarding::PuntSocket;
 use forwarding::io::port::Offload;
+use nix::net::if_::if_nametoindex;
 use tokio::sync::watch;
 use types::{DropReason, Giid, MacAddr};
+use wire::arp::Station;
 
+use super::arp::ArpSocket;
 use crate::peer::rpc::{PeerClient, Request, is_heard};
 
 /// How long an ACK waits for the peer's disk.
@@ -19,6 +23,8 @@ pub(crate) struct DataPlane {
     pub(super) handle: forwarding::Handle,
     pub(super) peer: PeerClient,
     pub(super) plan: watch::Receiver<Arc<Plan>>,
+    /// Opened for the first probe.
+    pub(super) arp: OnceLock<ArpSocket>,
 }
 
 impl Peer for DataPlane {
@@ -62,15 +68,50 @@ impl Network for DataPlane {
         self.handle.punt().send_routed(frame, Offload::None);
     }
 
+    fn probe(&self, interface: Giid, address: Ipv4Addr) {
+        if self.arp.get().is_none() {
+            match ArpSocket::open() {
+                Ok(socket) => drop(self.arp.set(socket)),
+                Err(error) => return tracing::warn!(%error, %address, "cannot probe the address"),
+            }
+        }
+        if let Some(found) = self.handle.punt().topology().by_giid(interface) {
+            // A probe has no sender address, so it changes no ARP cache (RFC 5227 §2.1.1).
+            let sender = Station {
+                mac: found.mac,
+                ip: Ipv4Addr::UNSPECIFIED,
+            };
+            let mut frame = Vec::new();
+            wire::build::arp_request(&mut frame, sender, address);
+            self.send(interface, &frame);
+        }
+    }
+
+    fn probe_replies(&self) -> Vec<Station> {
+        let plan = Arc::clone(&self.plan.borrow());
+        let topology = self.handle.punt().topology();
+        let on_served_device = |(ifindex, sender): (u32, Station)| {
+            let (giid, _) = plan
+                .servers
+                .iter()
+                .find(|(_, it)| it.address.contains(&sender.ip))?;
+            let device = topology.by_giid(*giid)?.plan.device.as_str();
+            (if_nametoindex(device) == Ok(ifindex)).then_some(sender)
+        };
+        let replies = self.arp.get().into_iter().flat_map(ArpSocket::replies);
+        replies.filter_map(on_served_device).collect()
+    }
+
     fn count_drop(&self, reason: DropReason) {
         self.handle.punt().count_drop(reason);
     }
 
-    fn carry_dns(&self, ifindex: u32) -> io::Result<Task> {
+    fn carry_dns(&self, ifindex: u32, traffic: DnsTraffic) -> io::Result<Task> {
         Ok(Box::pin(super::dns::carry(
             PuntSocket::open(ifindex)?,
             self.handle.punt(),
             self.plan.clone(),
+            traffic,
         )))
     }
 }

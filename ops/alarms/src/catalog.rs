@@ -126,9 +126,15 @@ pub static CATALOG: &[Definition] = &[
         next_step: "Install the package dnsmasq-base, or correct dnsmasq-program in node.toml; see 'tandem show dhcp'.",
     },
     Definition {
+        kind: "dns-no-resolver", category: Category::Interface, severity: Severity::Critical, seconds: (0, 1),
+        cause: "The DNS forwarder has no upstream resolver, or none has answered for 8 s.",
+        impact: "Hosts resolve only cached and local names.",
+        next_step: "Check the uplinks and the resolvers in 'tandem show dhcp', or set a dns server that every uplink reaches.",
+    },
+    Definition {
         kind: "dhcp-lease-file", category: Category::System, severity: Severity::Major, seconds: (5, 1),
-        cause: "The lease file cannot be written, or was missing or damaged at startup.",
-        impact: "This node grants no new dynamic leases.",
+        cause: "The lease file cannot be read or written, or was missing or damaged at startup.",
+        impact: "Leases continue. An address whose lease both nodes forget is protected only while its host answers ARP.",
         next_step: "Free space in the data directory. After a lost file, start the other node.",
     },
     Definition {

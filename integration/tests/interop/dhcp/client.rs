@@ -12,15 +12,15 @@ use lab::topology::Side;
 use lab::topology::pair_witness::LAN_GATEWAY;
 
 use super::programs::{provider, resolves};
-use super::{configuration, shows, start};
+use super::{configuration, launch, prepare, shows, start};
 use crate::gateway::run;
 
-const UPLINK: &str = "WAN dhcp v4\nLAN dns-forwarder true\n";
+pub(super) const UPLINK: &str = "WAN dhcp v4\nLAN dns-forwarder true\n";
 /// A host and resolver behind the provider's gateway.
-const FAR: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 1);
+pub(super) const FAR: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 1);
 
 /// A provider that leases 203.0.113.`last` to the virtual MAC only, with a T1 of 3 s.
-fn lease(pair: &Pair, last: u8) -> Result<Process> {
+pub(super) fn lease(pair: &Pair, last: u8) -> Result<Process> {
     run(
         &pair.network.server,
         &format!("ip address replace {FAR}/32 dev lo"),
@@ -32,7 +32,7 @@ fn lease(pair: &Pair, last: u8) -> Result<Process> {
 }
 
 /// Opens a connection through the default route, which must come from 203.0.113.`last`.
-fn connect(pair: &Pair, side: Side, last: u8) -> Result<(TcpStream, TcpStream)> {
+pub(super) fn connect(pair: &Pair, side: Side, last: u8) -> Result<(TcpStream, TcpStream)> {
     shows(pair, side, "dhcp", &format!("203.0.113.{last}/24"))?;
     shows(pair, side, "fib", "0.0.0.0/0")?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, FAR.into())?;
@@ -42,9 +42,11 @@ fn connect(pair: &Pair, side: Side, last: u8) -> Result<(TcpStream, TcpStream)> 
 }
 
 pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start(sandbox, UPLINK)?;
-    let standby = active.other();
+    let mut pair = prepare(sandbox, UPLINK, "")?;
     let provider = lease(&pair, 50)?;
+    launch(&mut pair)?;
+    let active = pair.ready()?;
+    let standby = active.other();
     let (mut client, mut server) = connect(&pair, active, 50)?;
     resolves(
         &pair.network.client,
@@ -70,9 +72,10 @@ pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandb
 pub(super) fn a_colliding_lease_is_refused_and_a_new_address_is_applied(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = start(
-        sandbox,
-        &[UPLINK, "LAN address 203.0.113.129 prefix-length 25"].concat(),
+    let (pair, active) = start(sandbox, super::server::UPLINK)?;
+    pair.commit(
+        active,
+        &configuration(&[UPLINK, "LAN address 203.0.113.129 prefix-length 25"].concat()),
     )?;
     let provider = lease(&pair, 50)?;
     shows(&pair, active, "dhcp", "overlaps 203.0.113.128/25")?;

@@ -16,11 +16,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::programs::{Dhclient, provider, resolves};
-use super::{configuration, join, leased, shows, start, start_with};
+use super::{configuration, join, launch, leased, prepare, shows, start};
 use crate::gateway::run;
 
-const UPLINK: &str = "WAN address 203.0.113.1 prefix-length 24\n";
-const POOL: &str = "SERVER address-pool 192.0.2.10 end-address 192.0.2.15\n";
+pub(super) const UPLINK: &str = "WAN address 203.0.113.1 prefix-length 24\n";
+pub(super) const POOL: &str = "SERVER address-pool 192.0.2.10 end-address 192.0.2.15\n";
 const OPTIONS: &str = "\
 router pair dns server 203.0.113.10
 LAN dns-forwarder true
@@ -33,7 +33,7 @@ SERVER custom 67 value \"a,b\"
 SERVER static-assignment 192.0.2.77 link-layer-address 02:00:00:00:00:77
 SERVER static-assignment 192.0.2.77 interface-mtu 1400
 ";
-const REPLICATED: &str = r#""replicated":true"#;
+pub(super) const REPLICATED: &str = r#""replicated":true"#;
 
 pub(super) fn leases_and_dns_survive_a_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start(sandbox, UPLINK)?;
@@ -175,12 +175,14 @@ pub(super) fn a_node_with_an_old_or_damaged_file_leases_no_address_twice(
         "damaged",
     )?;
     pair.start(Member::Node(active))?;
-    let last = join(&pair, "lan", "last")?;
     pair.alarmed(active, "dhcp-lease-file")?;
-    ensure!(last.0.get("new_ip_address").is_err());
+    // Five hosts answer probes, and the sixth address belongs to this node.
+    hosts.add(&pair, "lan", 1)?;
     pair.start(Member::Node(stale))?;
-    hosts.0.push(last);
-    hosts.add(&pair, "lan", 0)
+    wait::until_true(
+        "the merged leases",
+        || Ok(leased(&pair, active)?.len() == 6),
+    )
 }
 
 pub(super) fn a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts(
@@ -188,28 +190,31 @@ pub(super) fn a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts(
 ) -> Result<()> {
     let program = sandbox.directory().join("dnsmasq");
     let key = format!("dnsmasq-program = \"{}\"\n", program.display());
-    let (mut pair, active) = start_with(sandbox, &[UPLINK, POOL].concat(), &key)?;
-    pair.alarmed(active, "dnsmasq-down")?;
-    shows(&pair, active, "alarms", "install the package dnsmasq-base")?;
+    let mut pair = prepare(sandbox, &[UPLINK, POOL].concat(), &key)?;
+    launch(&mut pair)?;
+    pair.alarmed(Side::A, "dnsmasq-down")?;
+    shows(&pair, Side::A, "alarms", "install the package dnsmasq-base")?;
     std::os::unix::fs::symlink(packages::program("dnsmasq")?, &program)?;
+    let active = pair.ready()?;
     let mut hosts = Hosts::default();
     hosts.add(&pair, "lan", 1)?;
-    kill(daemon(&pair, active)?, Signal::SIGKILL)?;
+    kill(daemon(&pair, active, 67)?, Signal::SIGKILL)?;
     hosts.add(&pair, "lan", 1)?;
-    let status = format!("/proc/{}/status", daemon(&pair, active)?);
+    let status = format!("/proc/{}/status", daemon(&pair, active, 67)?);
     pair.kill(Member::Node(active))?;
     wait::until_true("dnsmasq to end with its node", || {
         Ok(fs::read_to_string(&status).map_or(true, |it| it.contains("zombie")))
     })
 }
 
-/// The dnsmasq that a node has started.
-fn daemon(pair: &Pair, side: Side) -> Result<Pid> {
+/// The dnsmasq that a node has started for the UDP `port`.
+pub(super) fn daemon(pair: &Pair, side: Side, port: u16) -> Result<Pid> {
     let parent = format!("PPid:\t{}\n", pair.process_id(Member::Node(side))?);
     let is_daemon = |id: &i32| {
         fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|it| {
             it.starts_with("Name:\tdnsmasq") && it.contains(&parent) && !it.contains("zombie")
-        })
+        }) && fs::read_to_string(format!("/proc/{id}/net/udp"))
+            .is_ok_and(|it| it.contains(&format!(":{port:04X} ")))
     };
     wait::until("dnsmasq", || {
         Ok(fs::read_dir("/proc")?

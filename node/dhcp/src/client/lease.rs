@@ -26,7 +26,7 @@ pub struct Lease {
     pub(super) next_hop: MacAddr,
     pub(super) renews_ms: u64,
     pub(super) rebinds_ms: u64,
-    /// The end of the lease, in Unix time.
+    /// The end of the lease: monotonic time in the client, and Unix time when stored or shown.
     pub expires_ms: u64,
 }
 
@@ -90,6 +90,36 @@ impl Lease {
             rebinds_ms: after(rebinds),
             expires_ms: after(seconds),
         })
+    }
+
+    /// The same lease on a clock by which it ends at `expires_ms`.
+    pub(crate) fn ending_at(&self, expires_ms: u64) -> Self {
+        let expires_ms = if self.is_withdrawn() {
+            0
+        } else {
+            expires_ms.max(1)
+        };
+        let shift = |at_ms| expires_ms.saturating_sub(self.expires_ms.saturating_sub(at_ms));
+        Self {
+            renews_ms: shift(self.renews_ms),
+            rebinds_ms: shift(self.rebinds_ms),
+            expires_ms,
+            ..self.clone()
+        }
+    }
+
+    /// The record of a lease whose address neither node may use. Its resolvers stay in use.
+    pub(crate) fn withdrawn(self) -> Self {
+        Self {
+            renews_ms: 0,
+            rebinds_ms: 0,
+            expires_ms: 0,
+            ..self
+        }
+    }
+
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.expires_ms == 0
     }
 
     /// Refuses a lease that overlaps one of `subnets`.

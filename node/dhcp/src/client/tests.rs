@@ -19,7 +19,7 @@ fn reply(kind: Kind, xid: u32) -> Message {
 
 #[test]
 fn a_lease_is_obtained_renewed_rebound_and_lost() {
-    let mut client = Client::new(MAC, vec![1]);
+    let mut client = Client::new(MAC, vec![1], 0);
     assert_eq!(
         client.poll(None, 0, 7).unwrap().message.kind(),
         Some(Kind::DISCOVER)
@@ -51,7 +51,7 @@ fn a_lease_is_obtained_renewed_rebound_and_lost() {
 #[test]
 fn a_new_active_node_verifies_the_lease_at_once() {
     let lease = Lease::read(&reply(Kind::ACK, 1), SERVER.0, 0).unwrap();
-    let mut client = Client::new(MAC, vec![1]);
+    let mut client = Client::new(MAC, vec![1], 0);
     assert_eq!(
         client.poll(Some(&lease), 5, 7).unwrap().message.ciaddr,
         ADDRESS
@@ -77,7 +77,7 @@ fn unusable_offers_are_refused_with_a_reason() {
             "overlaps 203.0.113.128/25",
         ),
     ] {
-        let (mut client, mut offer) = (Client::new(MAC, vec![1]), reply(Kind::OFFER, 7));
+        let (mut client, mut offer) = (Client::new(MAC, vec![1], 0), reply(Kind::OFFER, 7));
         client.poll(None, 0, 7);
         offer.set(code, value);
         assert_eq!(
@@ -88,5 +88,32 @@ fn unusable_offers_are_refused_with_a_reason() {
             client.refusal.unwrap().to_string().contains(reason),
             "{reason}"
         );
+    }
+}
+
+#[test]
+fn a_new_active_node_keeps_an_expired_address_while_it_asks_for_it() {
+    const START_MS: u64 = 900_000;
+    let lease = Lease::read(&reply(Kind::ACK, 1), SERVER.0, 0).unwrap();
+    let mut client = Client::new(MAC, vec![1], START_MS);
+    let mut after = |ms| client.poll(Some(&lease), START_MS + ms, 7).unwrap().message;
+    assert_eq!(after(0).ciaddr, ADDRESS);
+    assert_eq!(
+        after(HOLD_MS / 2).address(option::REQUESTED_ADDRESS),
+        Some(ADDRESS)
+    );
+    assert!(client.may_use(&lease, START_MS + HOLD_MS - 1));
+    assert!(!client.may_use(&lease, START_MS + HOLD_MS));
+    assert!(!client.may_use(&lease.withdrawn(), START_MS));
+}
+
+#[test]
+fn a_client_without_a_lease_asks_at_least_every_seven_seconds() {
+    let (mut client, mut last) = (Client::new(MAC, vec![1], 0), 0);
+    for second in 0..600 {
+        if client.poll(None, second * 1_000, 999).is_some() {
+            last = second;
+        }
+        assert!(second - last < 7);
     }
 }

@@ -6,23 +6,24 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::AsRawFd as _;
-use std::time::Duration;
 
 use config::valid::{DhcpOptions, DhcpServer};
 use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, SockaddrIn, bind, setsockopt, socket, sockopt,
 };
 use tokio::net::UdpSocket;
-use types::Instant;
+use types::MacAddr;
 use wire::dhcp::{Kind, Message, SERVER_PORT, option};
 
 use super::Supervisor;
 use super::namespace::Namespace;
+use super::supervisor::{MAX_WAITS, WAIT};
 use crate::plan::Plan;
 
 const AGENT: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const DNSMASQ: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, SERVER_PORT);
-const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The client in health checks, which never leave the namespace (RFC 7042 §2.1.2).
+const CHECK_MAC: MacAddr = MacAddr([0, 0, 0x5e, 0, 0x53, 0]);
 
 /// Sub-options of the relay agent option (RFC 3046, RFC 3527).
 const CIRCUIT_ID: u8 = 1;
@@ -97,10 +98,41 @@ fn option_lines(options: &DhcpOptions) -> Vec<String> {
 
 impl Supervisor<UdpSocket> {
     /// Starts, restarts or stops dnsmasq so that it runs with `text`.
-    pub(crate) async fn maintain(&mut self, text: Option<&str>, now: Instant) {
-        if let Some(text) = self.due(text, now) {
-            self.start(prepare().await, text, now).await;
+    pub(crate) async fn maintain(&mut self, text: Option<&str>) {
+        if let Some(text) = self.due(text) {
+            self.start(prepare().await, text).await;
         }
+    }
+
+    /// Asks dnsmasq for an offer, and kills it if it does not answer.
+    pub(crate) async fn check(&mut self, plan: &Plan) {
+        let widest = plan
+            .servers
+            .values()
+            .min_by_key(|it| it.address.prefix_len());
+        if let Some(server) = widest
+            && let Some(query) = check_query(server)
+        {
+            self.exchange(server, &query).await;
+        }
+    }
+
+    /// The reply to `query`. A health check follows a query that gets no prompt reply. dnsmasq
+    /// answers in order, so a request that it ignores is not mistaken for a hung process.
+    async fn exchange(&mut self, server: &DhcpServer, query: &Message) -> Option<Message> {
+        let check = check_query(server)?;
+        for attempt in 0..MAX_WAITS {
+            let socket = &self.instance.as_ref()?.link;
+            let message = if attempt == 0 { query } else { &check };
+            let asked = ask(socket, message, [query.xid, check.xid]);
+            if let Ok(Ok(reply)) = tokio::time::timeout(WAIT, asked).await {
+                self.answered();
+                return (reply.xid == query.xid).then_some(reply);
+            }
+            self.reap();
+        }
+        self.timed_out();
+        None
     }
 
     /// The reply to a DISCOVER, REQUEST or INFORM about `address`.
@@ -109,14 +141,17 @@ impl Supervisor<UdpSocket> {
         server: &DhcpServer,
         request: &Message,
         address: Ipv4Addr,
-        now: Instant,
     ) -> Option<Message> {
         let (tag, options) = server.scope(address);
         let query = query(request, (server.address.addr(), &tag), address)?;
-        let reply = exchange(&self.instance.as_ref()?.link, query, address).await;
-        let mut reply = reply
-            .map_err(|error| self.fail(format!("dnsmasq does not answer: {error}"), now))
-            .ok()?;
+        let mut reply = self.exchange(server, &query).await?;
+        let released = release(&self.instance.as_ref()?.link, query, &reply).await;
+        if released.is_err() || ![reply.yiaddr, reply.ciaddr].contains(&address) {
+            tracing::warn!(%address, "dnsmasq disagrees with the lease table; restarting it");
+            self.instance = None;
+            return None;
+        }
+        reply.xid = request.xid;
         if request.kind() != Some(Kind::INFORM) {
             // dnsmasq has a minimum of two minutes, and the reply must agree with the table.
             let seconds = server.lease_seconds;
@@ -154,7 +189,7 @@ fn query(request: &Message, (link, tag): (Ipv4Addr, &str), address: Ipv4Addr) ->
     let kind = request.kind()?;
     let mut query = Message {
         giaddr: AGENT,
-        ..Message::new(kind, request.xid, request.chaddr)
+        ..Message::new(kind, rand::random(), request.chaddr)
     };
     if kind == Kind::INFORM {
         query.ciaddr = address;
@@ -179,19 +214,33 @@ fn query(request: &Message, (link, tag): (Ipv4Addr, &str), address: Ipv4Addr) ->
     Some(query)
 }
 
-async fn exchange(
-    socket: &UdpSocket,
-    mut query: Message,
-    address: Ipv4Addr,
-) -> io::Result<Message> {
+/// A DISCOVER, which leaves no state in dnsmasq.
+fn check_query(server: &DhcpServer) -> Option<Message> {
+    let pools = server.pools.iter().map(|it| it.range.start());
+    let address = pools.chain(server.assignments.keys()).next().copied();
+    query(
+        &Message::new(Kind::DISCOVER, 0, CHECK_MAC),
+        (server.address.addr(), "check"),
+        address.unwrap_or(server.address.network()),
+    )
+}
+
+/// Sends `query`, and waits for a reply with one of `xids`.
+async fn ask(socket: &UdpSocket, query: &Message, xids: [u32; 2]) -> io::Result<Message> {
     socket.send_to(&query.encode(), DNSMASQ).await?;
-    let mut bytes = Vec::with_capacity(2_048);
-    tokio::time::timeout(REPLY_TIMEOUT, socket.recv_buf(&mut bytes)).await??;
-    let reply = Message::parse(&bytes)
-        .filter(|it| it.xid == query.xid && [it.yiaddr, it.ciaddr].contains(&address));
-    let reply = reply.ok_or_else(|| io::Error::other(format!("its reply is not for {address}")))?;
+    loop {
+        let mut bytes = Vec::with_capacity(2_048);
+        socket.recv_buf(&mut bytes).await?;
+        if let Some(reply) = Message::parse(&bytes).filter(|it| xids.contains(&it.xid)) {
+            return Ok(reply);
+        }
+    }
+}
+
+/// Ends the lease that `query` has created in dnsmasq, if any.
+async fn release(socket: &UdpSocket, mut query: Message, reply: &Message) -> io::Result<()> {
     if query.kind() == Some(Kind::REQUEST) {
-        query.ciaddr = address;
+        query.ciaddr = reply.yiaddr;
         query.options.remove(&option::REQUESTED_ADDRESS);
         query.set(option::MESSAGE_TYPE, [Kind::RELEASE.0]);
         query.set(
@@ -200,7 +249,7 @@ async fn exchange(
         );
         socket.send_to(&query.encode(), DNSMASQ).await?;
     }
-    Ok(reply)
+    Ok(())
 }
 
 async fn prepare() -> io::Result<(Namespace, UdpSocket)> {

@@ -5,26 +5,24 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use runtime::Clock;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
-use types::Instant;
 
+use super::health::{Failure, Health};
 use super::namespace::Namespace;
 
-/// The pause before a restart doubles within these limits while dnsmasq keeps failing.
-const MIN_PAUSE: Duration = Duration::from_millis(250);
-const MAX_PAUSE: Duration = Duration::from_secs(8);
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// A process is hung after this many waits for an answer. A stall of the node uses up only one.
+pub(super) const MAX_WAITS: u32 = 16;
+pub(super) const WAIT: Duration = Duration::from_millis(250);
 const CONFIGURATION: &str = "/run/dnsmasq.conf";
 
 /// Keeps one dnsmasq running. `T` is the node's connection to it.
 pub(crate) struct Supervisor<T> {
     program: PathBuf,
     pub(super) instance: Option<Instance<T>>,
-    /// Why dnsmasq is not running.
-    pub(crate) error: Option<String>,
-    due: Instant,
-    pause: Duration,
+    health: Health,
+    clock: Clock,
 }
 
 pub(super) struct Instance<T> {
@@ -35,63 +33,79 @@ pub(super) struct Instance<T> {
 }
 
 impl<T> Supervisor<T> {
-    pub(crate) fn new(program: PathBuf) -> Self {
+    pub(crate) fn new(program: PathBuf, clock: Clock) -> Self {
         Self {
             program,
             instance: None,
-            error: None,
-            due: Instant::START,
-            pause: Duration::ZERO,
+            health: Health::default(),
+            clock,
         }
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.instance.is_some()
+    }
+
+    /// Why this node cannot provide the service. A single restart is no fault.
+    pub(crate) fn fault(&self) -> Option<String> {
+        self.health.fault.clone()
+    }
+
     /// Stops an outdated process. Returns `text` if a new one must be started with it now.
-    pub(super) fn due<'a>(&mut self, text: Option<&'a str>, now: Instant) -> Option<&'a str> {
+    pub(super) fn due<'a>(&mut self, text: Option<&'a str>) -> Option<&'a str> {
         self.instance.take_if(|it| Some(it.text.as_str()) != text);
-        if let Some(Ok(Some(status))) = self.instance.as_mut().map(|it| it.child.try_wait()) {
-            self.fail(format!("dnsmasq ended with {status}"), now);
-        }
+        self.reap();
         if text.is_none() {
-            self.error = None;
+            self.health = Health::default();
         }
-        let text = text.filter(|_| self.instance.is_none() && now >= self.due)?;
+        let text =
+            text.filter(|_| self.instance.is_none() && self.clock.now() >= self.health.restart_at)?;
         if !self.program.is_file() {
+            let program = self.program.display();
             self.fail(
-                format!(
-                    "{} is missing: install the package dnsmasq-base",
-                    self.program.display()
-                ),
-                now,
+                Failure::Missing,
+                format!("{program} is missing: install the package dnsmasq-base"),
             );
             return None;
         }
         Some(text)
     }
 
-    pub(super) async fn start(
-        &mut self,
-        prepared: io::Result<(Namespace, T)>,
-        text: &str,
-        now: Instant,
-    ) {
+    /// Records the exit of the process, if it has ended.
+    pub(super) fn reap(&mut self) {
+        if let Some(Ok(Some(status))) = self.instance.as_mut().map(|it| it.child.try_wait()) {
+            self.fail(Failure::Exited, format!("dnsmasq ended with {status}"));
+        }
+    }
+
+    pub(super) async fn start(&mut self, prepared: io::Result<(Namespace, T)>, text: &str) {
         match launch(prepared, self.program.clone(), text).await {
-            Ok(instance) => (self.instance, self.error) = (Some(instance), None),
-            Err(error) => self.fail(format!("cannot start dnsmasq: {error}"), now),
+            Ok(instance) => self.instance = Some(instance),
+            Err(error) => self.fail(
+                Failure::Unresponsive,
+                format!("cannot start dnsmasq: {error}"),
+            ),
+        }
+    }
+
+    pub(super) fn answered(&mut self) {
+        self.health.answered(self.clock.now());
+    }
+
+    /// Kills a process that has not answered in [`MAX_WAITS`] waits.
+    pub(super) fn timed_out(&mut self) {
+        if self.is_running() {
+            self.fail(Failure::Unresponsive, "dnsmasq does not answer".to_owned());
         }
     }
 
     /// Kills dnsmasq and schedules a restart.
-    pub(super) fn fail(&mut self, error: String, now: Instant) {
-        let was_stable = now.saturating_since(self.due) > MAX_PAUSE;
-        self.pause = if was_stable {
-            MIN_PAUSE
-        } else {
-            (self.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE)
-        };
-        if self.error.as_ref() != Some(&error) {
+    pub(super) fn fail(&mut self, failure: Failure, error: String) {
+        if self.health.fault.as_ref() != Some(&error) {
             tracing::warn!("{error}");
         }
-        (self.instance, self.error, self.due) = (None, Some(error), now + self.pause);
+        self.instance = None;
+        self.health.failed(failure, error, self.clock.now());
     }
 }
 
@@ -106,10 +120,14 @@ async fn launch<T>(
     let mut child = namespace.run(move || spawn(&program, &file)).await?;
     let mut lines =
         BufReader::new(child.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?).split(b'\n');
-    let mut last = String::from("no output");
+    let (mut last, mut waits) = (String::from("no output"), 0..MAX_WAITS);
     while !last.contains("started, version") {
-        let bytes = tokio::time::timeout(START_TIMEOUT, lines.next_segment()).await??;
-        last = String::from_utf8_lossy(&bytes.ok_or_else(|| io::Error::other(last))?).into_owned();
+        // Cancel safe: `lines` keeps a partial line.
+        let Ok(bytes) = tokio::time::timeout(WAIT, lines.next_segment()).await else {
+            waits.next().ok_or(io::ErrorKind::TimedOut)?;
+            continue;
+        };
+        last = String::from_utf8_lossy(&bytes?.ok_or_else(|| io::Error::other(last))?).into_owned();
     }
     namespace.tasks.spawn(async move {
         while let Ok(Some(bytes)) = lines.next_segment().await {

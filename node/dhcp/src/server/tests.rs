@@ -1,7 +1,8 @@
 //! Tests of address selection.
 
 use config::valid::{DhcpAssignment, DhcpOptions, DhcpPool};
-use types::MacAddr;
+use types::Giid;
+use wire::arp::Station;
 
 use super::*;
 use crate::table::{Durable, Share};
@@ -10,7 +11,10 @@ fn ip(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, last)
 }
 
-struct Fixture(DhcpServer, Table, Offers);
+const NOW_MS: u64 = 1 << 40;
+
+/// The last field lists the hosts that answer probes.
+struct Fixture(DhcpServer, Table, Offers, BTreeMap<Ipv4Addr, u8>);
 
 impl Fixture {
     fn new(share: Share) -> Self {
@@ -27,7 +31,7 @@ impl Fixture {
         };
         let mut table = Table::new(Durable::default(), 0);
         table.set_share(share);
-        Self(server, table, Offers::new())
+        Self(server, table, Offers::new(), BTreeMap::new())
     }
 
     fn send(&mut self, kind: Kind, host: u8, last: u8) -> Decision {
@@ -35,10 +39,59 @@ impl Fixture {
             ciaddr: ip(last),
             ..Message::new(kind, 1, MacAddr([host; 6]))
         };
-        Request::new(&self.0, &message, &self.1, 1 << 40)
-            .unwrap()
-            .decide(&mut self.1, &mut self.2)
+        let mut probes = Probes::default();
+        loop {
+            let request = Request::new(&self.0, &message, &self.1, &probes, Now::at(NOW_MS));
+            let decision = request.unwrap().decide(&mut self.1, &mut self.2);
+            let Decision::Probe(ip) = decision else {
+                return decision;
+            };
+            probes.start(Giid(1), ip);
+            if let Some(user) = self.3.get(&ip) {
+                probes.heard(
+                    Station {
+                        mac: MacAddr([*user; 6]),
+                        ip,
+                    },
+                    NOW_MS,
+                );
+            }
+            for now_ms in NOW_MS - 500..NOW_MS {
+                probes.poll(now_ms, |_, _| true);
+            }
+            assert!(!probes.is_running(ip));
+        }
     }
+}
+
+#[test]
+fn an_address_in_use_goes_only_to_its_user() {
+    let mut it = Fixture::new(Share::All);
+    it.0.pools[0].range = ip(10)..=ip(20);
+    it.3.insert(ip(10), 2);
+    assert_eq!(it.send(Kind::DISCOVER, 4, 0), Decision::Offer(ip(20)));
+    assert_eq!(it.send(Kind::REQUEST, 4, 10), Decision::Nak);
+    assert_eq!(it.send(Kind::REQUEST, 2, 10), Decision::Ack(ip(10)));
+    it.3.insert(ip(10), 4);
+    assert_eq!(it.send(Kind::REQUEST, 2, 10), Decision::Ack(ip(10)));
+    // An outdated file does not prove that the lease still exists.
+    it.1.mark_outdated(Now::at(NOW_MS), 60_000);
+    assert_eq!(it.send(Kind::REQUEST, 2, 10), Decision::Nak);
+}
+
+#[test]
+fn a_node_alone_without_its_file_renews_addresses_that_their_hosts_use() {
+    let mut it = Fixture::new(Share::Odd);
+    it.3.insert(ip(10), 2);
+    assert_eq!(it.send(Kind::REQUEST, 2, 10), Decision::Ignore);
+    it.1.mark_incomplete(Now::at(NOW_MS), 60_000);
+    assert_eq!(it.send(Kind::DISCOVER, 4, 0), Decision::Ignore);
+    it.1.mark_incomplete(Now::at(NOW_MS - 5_000), 60_000);
+    assert_eq!(it.send(Kind::DISCOVER, 4, 0), Decision::Offer(ip(11)));
+    it.3.clear();
+    assert_eq!(it.send(Kind::REQUEST, 2, 10), Decision::Ignore);
+    it.3.insert(ip(10), 2);
+    assert_eq!(it.send(Kind::REQUEST, 2, 10), Decision::Ack(ip(10)));
 }
 
 #[test]

@@ -1,20 +1,22 @@
 //! The state that the tasks share.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::Clock;
 use tokio::sync::watch;
-use types::{DropReason, Giid};
+use types::{DropReason, Giid, MacAddr};
 
 use crate::datagram::Outgoing;
 use crate::network::Network;
 use crate::plan::Plan;
 use crate::status::{Counters, Status};
 use crate::store::Store;
+use crate::time::Now;
 
-const TICK: Duration = Duration::from_secs(1);
+pub(super) const TICK: Duration = Duration::from_secs(1);
 
 pub(super) struct Context<N> {
     pub(super) network: Arc<N>,
@@ -23,11 +25,23 @@ pub(super) struct Context<N> {
     pub(super) store: Store,
     pub(super) program: PathBuf,
     pub(super) status: watch::Sender<Status>,
+    pub(super) last_resolvers: watch::Sender<Vec<IpAddr>>,
 }
 
 impl<N: Network> Context<N> {
     pub(super) fn plan(&self) -> Arc<Plan> {
         Arc::clone(&self.plan.borrow())
+    }
+
+    pub(super) fn now(&self) -> Now {
+        Now::read(self.clock)
+    }
+
+    /// The source MAC address on `interface`, while this node is active and has a carrier there.
+    pub(super) fn serving_mac(&self, interface: Giid) -> Option<MacAddr> {
+        self.network
+            .active_mac(interface)
+            .filter(|_| self.network.has_link(interface))
     }
 
     /// Waits for a second, or until `known` is replaced. Cancel safe.

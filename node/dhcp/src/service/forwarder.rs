@@ -1,38 +1,48 @@
-//! The DNS task. It supervises the forwarder and gives it the names of DHCP clients.
+//! The DNS task. It supervises the forwarder and its resolvers, and publishes DHCP clients' names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::context::Context;
+use super::context::{Context, TICK};
 use crate::dnsmasq::Supervisor;
 use crate::dnsmasq::dns::Link;
 use crate::network::Network;
 use crate::plan::Plan;
+use crate::resolvers::Monitor;
 use crate::status::{self, Granted};
 
 /// A client with one of these names would receive the traffic of other hosts.
 const RESERVED: [&str; 3] = ["wpad", "isatap", "localhost"];
 
 pub(super) async fn run<N: Network>(context: Arc<Context<N>>) {
-    let mut daemon = Supervisor::<Link>::new(context.program.clone());
+    let mut daemon = Supervisor::<Link>::new(context.program.clone(), context.clock);
+    let (mut monitor, mut check_at) = (Monitor::default(), context.clock.now());
     loop {
         let plan = context.plan();
-        let leases = status::granted(
-            &plan,
-            &*context.store.table.lock().await,
-            context.clock.unix_millis(),
-        );
+        let leases = status::granted(&plan, &*context.store.table.lock().await, context.now());
         daemon
-            .maintain(
-                &plan,
-                hosts(&plan, leases),
-                &context.network,
-                context.clock.now(),
-            )
+            .maintain(&plan, hosts(&plan, leases), &context.network)
             .await;
-        context
-            .status
-            .send_modify(|status| status.dns_error.clone_from(&daemon.error));
+        if plan.forwarders.is_empty() {
+            monitor = Monitor::default();
+        } else if context.clock.now() >= check_at {
+            check_at = context.clock.now() + TICK;
+            daemon.check().await;
+            let shared = &plan.shared_forwarders;
+            let is_active = shared.is_empty()
+                || shared
+                    .iter()
+                    .any(|it| context.network.active_mac(*it).is_some());
+            // A restart pauses the measurement. A lasting failure is a fault of its own.
+            let can_reach = is_active && daemon.fault().is_none();
+            if daemon.is_running() || !can_reach {
+                let due = monitor.round(&plan.resolvers, can_reach, daemon.take_answers());
+                daemon.probe(due).await;
+            }
+        }
+        context.status.send_modify(|status| {
+            (status.dns_error, status.resolver_error) = (daemon.fault(), monitor.fault());
+        });
         context.tick(&plan).await;
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use types::Giid;
 
 use super::{Availability, Binding, Host, Share, Table, Uplink};
+use crate::time::{Now, Remaining, Timed};
 
 /// The most bindings in one message; heartbeats share the link.
 const BATCH: usize = 512;
@@ -21,21 +22,41 @@ pub struct Update {
     claims: Vec<(Ipv4Addr, Host)>,
     /// The incarnation of the receiver that has the sender's whole table after this message.
     completes: Option<u64>,
+    #[serde(
+        serialize_with = "Remaining::write_extension",
+        deserialize_with = "Remaining::read_extension"
+    )]
+    remaining: Remaining,
 }
 
-/// Confirms that an [`Update`] is on the peer's disk.
+impl Update {
+    fn timers(&mut self) -> impl Iterator<Item = Timed<'_>> {
+        timers(&mut self.bindings).chain(self.uplinks.values_mut().map(Uplink::timed))
+    }
+}
+
+fn timers(bindings: &mut [(Ipv4Addr, Binding)]) -> impl Iterator<Item = Timed<'_>> {
+    bindings.iter_mut().flat_map(|(_, it)| it.timers())
+}
+
+/// Confirms that the peer has merged an [`Update`], and saved it if its disk works.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Acknowledgement {
     incarnation: u64,
     /// The bindings of the claimed addresses.
     bindings: Vec<(Ipv4Addr, Binding)>,
+    #[serde(
+        serialize_with = "Remaining::write_extension",
+        deserialize_with = "Remaining::read_extension"
+    )]
+    remaining: Remaining,
 }
 
 impl Table {
     /// The next message for the peer.
-    pub(crate) fn update(&mut self, claims: Vec<(Ipv4Addr, Host)>) -> Update {
+    pub(crate) fn update(&mut self, claims: Vec<(Ipv4Addr, Host)>, now_ms: u64) -> Update {
         let addresses: Vec<_> = self.pending.iter().copied().take(BATCH).collect();
-        Update {
+        let mut update = Update {
             share: self.durable.share,
             bindings: addresses
                 .into_iter()
@@ -46,44 +67,51 @@ impl Table {
             completes: self
                 .peer_incarnation
                 .filter(|_| self.pending.len() <= BATCH),
-        }
+            remaining: Remaining::default(),
+        };
+        update.remaining = Remaining::of(update.timers(), now_ms);
+        update
     }
 
     /// Merges the peer's update. Returns `None` if the nodes disagree about their shares.
-    pub(crate) fn receive(&mut self, update: &Update, now_ms: u64) -> Option<Acknowledgement> {
+    pub(crate) fn receive(&mut self, update: &Update, now: Now) -> Option<Acknowledgement> {
         if !matches!(
             (self.durable.share, update.share),
             (Share::Even, Share::Odd) | (Share::Odd, Share::Even)
         ) {
             return None;
         }
-        self.merge(&update.bindings);
-        for (interface, theirs) in &update.uplinks {
-            let ours = self.durable.uplinks.entry(*interface).or_default();
-            if *theirs > *ours {
-                ours.clone_from(theirs);
-                self.is_saved = false;
-            }
-        }
+        let mut timed = update.clone();
+        update.remaining.start(timed.timers(), now);
+        self.merge(timed.bindings, update.remaining.is_measured(), now.ms);
+        self.merge_uplinks(timed.uplinks);
         if update.completes == Some(self.incarnation) {
-            self.is_saved &= std::mem::take(&mut self.durable.incomplete_until_ms) == 0;
-            self.review_retirements(now_ms);
+            self.record_progress(true, now.ms);
+            self.review_retirements(now.ms);
+        } else if update.bindings.len() == BATCH {
+            self.record_progress(false, now.ms);
         }
         let mut bindings = Vec::new();
         for (address, host) in &update.claims {
-            if self.availability(*address, &host.id, now_ms) == Availability::Free {
-                self.grant(*address, host, now_ms, now_ms);
+            if self.availability(*address, &host.id, now.ms) == Availability::Free {
+                self.grant(*address, host, now, 0);
             }
             bindings.extend(self.export(*address));
         }
         Some(Acknowledgement {
             incarnation: self.incarnation,
+            remaining: Remaining::of(timers(&mut bindings), now.ms),
             bindings,
         })
     }
 
     /// Records the peer's answer to `update`, and returns whether the peer is up to date.
-    pub(crate) fn acknowledged(&mut self, update: &Update, answer: &Acknowledgement) -> bool {
+    pub(crate) fn acknowledged(
+        &mut self,
+        update: &Update,
+        mut answer: Acknowledgement,
+        now: Now,
+    ) -> bool {
         if self.peer_incarnation.replace(answer.incarnation) != Some(answer.incarnation) {
             self.pending = self.durable.bindings.keys().copied().collect();
         }
@@ -92,7 +120,8 @@ impl Table {
                 self.pending.remove(address);
             }
         }
-        self.merge(&answer.bindings);
+        answer.remaining.start(timers(&mut answer.bindings), now);
+        self.merge(answer.bindings, answer.remaining.is_measured(), now.ms);
         let is_complete = update.completes == Some(answer.incarnation);
         self.is_synchronized |= is_complete;
         is_complete
@@ -103,22 +132,29 @@ impl Table {
         Some((address, self.get(address)?.clone()))
     }
 
-    fn merge(&mut self, bindings: &[(Ipv4Addr, Binding)]) {
+    pub(super) fn merge(
+        &mut self,
+        bindings: impl IntoIterator<Item = (Ipv4Addr, Binding)>,
+        is_measured: bool,
+        now_ms: u64,
+    ) {
+        let own = usize::from(self.durable.share == Share::Odd);
         for (address, theirs) in bindings {
-            if self.get(*address) == Some(theirs) {
-                continue;
-            }
+            let is_known = self.get(address) == Some(&theirs);
             let ours = self
                 .durable
                 .bindings
-                .entry(*address)
+                .entry(address)
                 .or_insert_with(|| theirs.clone());
-            ours.merge(theirs);
-            if ours != theirs {
-                self.pending.insert(*address);
+            if !self.recovery.unconfirmed.contains(&address) {
+                ours.supersede(&theirs, own, now_ms);
             }
-            self.durable.private.remove(address);
-            self.is_saved = false;
+            ours.merge(&theirs, is_measured);
+            if *ours != theirs {
+                self.pending.insert(address);
+            }
+            let was_private = self.durable.private.remove(&address);
+            self.is_saved &= is_known && !was_private;
         }
     }
 

@@ -1,0 +1,119 @@
+//! Monotonic lease timers, and their transfer to the peer and the lease file.
+//!
+//! A record's Unix time only orders its versions, and serves builds that have no timers. A node
+//! decides by its own [`Timer`], and passes on the time that remains.
+
+use runtime::Clock;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The monotonic time at the start of the process. It leaves room for timers that ended earlier.
+const ORIGIN_MS: u64 = 1 << 40;
+const DAY_MS: u64 = 86_400_000;
+/// Exceeds the largest `max-lease-time`. A longer span of Unix time is taken for a wrong clock.
+pub(crate) const MAX_PLAUSIBLE_MS: u64 = 367 * DAY_MS;
+/// A smaller difference between the two clocks is not a step.
+const TOLERANCE_MS: u64 = 2_000;
+
+/// One reading of both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now {
+    /// Monotonic time.
+    pub(crate) ms: u64,
+    pub(crate) unix_ms: u64,
+}
+
+impl Now {
+    pub(crate) fn read(clock: Clock) -> Self {
+        Self {
+            ms: ORIGIN_MS + clock.now().as_nanos() / 1_000_000,
+            unix_ms: clock.unix_millis(),
+        }
+    }
+
+    /// A reading at which both clocks show `ms`.
+    #[cfg(test)]
+    pub(crate) fn at(ms: u64) -> Self {
+        Self { ms, unix_ms: ms }
+    }
+
+    /// The Unix time of the monotonic time `at_ms`.
+    pub(crate) fn to_unix_ms(self, at_ms: u64) -> u64 {
+        self.unix_ms.saturating_add(at_ms).saturating_sub(self.ms)
+    }
+
+    /// Like [`Now::to_unix_ms`], but prefers a `recorded_ms` that is still right, so that both
+    /// nodes show one constant value.
+    pub(crate) fn display_ms(self, at_ms: u64, recorded_ms: u64) -> u64 {
+        let unix_ms = self.to_unix_ms(at_ms);
+        if unix_ms.abs_diff(recorded_ms) < TOLERANCE_MS {
+            recorded_ms
+        } else {
+            unix_ms
+        }
+    }
+
+    /// Whether the wall clock was set after `earlier`.
+    pub(crate) fn has_stepped_since(self, earlier: Self) -> bool {
+        earlier.to_unix_ms(self.ms).abs_diff(self.unix_ms) >= TOLERANCE_MS
+    }
+}
+
+/// A deadline in this process's monotonic time.
+///
+/// Two copies of a record are the same version whatever their timers, so all timers compare equal.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+pub(crate) struct Timer {
+    pub(crate) ends_ms: u64,
+}
+
+impl PartialEq for Timer {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+/// A record's end in Unix time, and its timer.
+pub(crate) type Timed<'a> = (u64, &'a mut Timer);
+
+/// The milliseconds left on each timer of a message or file, in the order of its records.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Remaining(Vec<i64>);
+
+impl Remaining {
+    pub(crate) fn of<'a>(timers: impl Iterator<Item = Timed<'a>>, now_ms: u64) -> Self {
+        let left = |(_, timer): Timed<'_>| timer.ends_ms.wrapping_sub(now_ms).cast_signed();
+        Self(timers.map(left).collect())
+    }
+
+    /// Starts `timers`. One that has no entry is estimated from the wall clock.
+    pub(crate) fn start<'a>(&self, timers: impl Iterator<Item = Timed<'a>>, now: Now) {
+        for (index, (unix_ms, timer)) in timers.enumerate() {
+            timer.ends_ms = match self.0.get(index) {
+                Some(left_ms) => now.ms.saturating_add_signed(*left_ms),
+                None if unix_ms == 0 => 0,
+                None if unix_ms > now.unix_ms + MAX_PLAUSIBLE_MS => now.ms + DAY_MS,
+                None => (now.ms + unix_ms).saturating_sub(now.unix_ms),
+            };
+        }
+    }
+
+    /// Whether the writer had timers.
+    pub(crate) fn is_measured(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Writes the last field of a peer message as extension 1 (`types::extensions`), which older
+    /// builds skip. postcard encodes the pair as a tag, a LEB128 length and the value.
+    pub(crate) fn write_extension<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let value = postcard::to_extend(self, Vec::new()).map_err(serde::ser::Error::custom)?;
+        (1_u8, value).serialize(out)
+    }
+
+    /// Reads that extension. The message of an older build ends before it.
+    pub(crate) fn read_extension<'de, D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        match <(u8, Vec<u8>)>::deserialize(input) {
+            Ok((1, value)) => postcard::from_bytes(&value).map_err(serde::de::Error::custom),
+            Ok(_) | Err(_) => Ok(Self::default()),
+        }
+    }
+}
