@@ -7,6 +7,7 @@ use proto::raft::{Reply, Request};
 use tokio::sync::mpsc;
 
 use super::client::Client;
+use super::revocable::revocable;
 use crate::protocol::transport::{Failure, Replies};
 
 /// An open stream with no outstanding request.
@@ -15,7 +16,7 @@ pub(super) struct HeartbeatStream {
     answers: Replies,
 }
 
-/// Opens a stream with `client`'s member.
+/// Opens a stream with `client`'s member. `requests` is dropped when the call fails or is cancelled, or with the replies.
 pub(super) async fn open(
     client: &Client,
     requests: stream::BoxStream<'static, Request>,
@@ -25,9 +26,15 @@ pub(super) async fn open(
         .peers
         .streaming()
         .ok_or_else(|| Failure::Unsent("this transport has no streams".to_owned()))?;
-    streaming
+    let (requests, guard) = revocable(requests);
+    let replies = streaming
         .append(client.to()?, client.lane, requests, patience)
-        .await
+        .await?;
+    let replies = replies.map(move |reply| {
+        let _held_by_the_replies = &guard;
+        reply
+    });
+    Ok(replies.boxed())
 }
 
 impl HeartbeatStream {

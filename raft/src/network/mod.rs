@@ -12,6 +12,7 @@ mod log_gap;
 pub(crate) mod peer_rpc;
 mod raft_network;
 pub(crate) mod requests;
+mod revocable;
 mod snapshot;
 pub(crate) mod tls_files;
 mod witness_order;

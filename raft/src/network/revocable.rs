@@ -1,0 +1,50 @@
+//! Lends a request stream to the transport, and takes it back when the call ends.
+//!
+//! hyper polls a request body in its own task, which can outlive a cancelled call. All of openraft's
+//! streams to one member share a cursor and a lock, so an abandoned stream would take entries from
+//! its successor or block it.
+
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+
+struct Shared<T> {
+    input: Mutex<Option<BoxStream<'static, T>>>,
+    reader: AtomicWaker,
+}
+
+/// Dropping the guard drops the input at once, and ends the stream that reads from it.
+pub(super) struct Guard<T>(Arc<Shared<T>>);
+
+/// Returns a stream that yields the items of `input` while the guard exists.
+pub(super) fn revocable<T: 'static>(
+    input: BoxStream<'static, T>,
+) -> (BoxStream<'static, T>, Guard<T>) {
+    let shared = Arc::new(Shared {
+        input: Mutex::new(Some(input)),
+        reader: AtomicWaker::new(),
+    });
+    let guard = Guard(Arc::clone(&shared));
+    let lent = stream::poll_fn(move |context| {
+        shared.reader.register(context.waker());
+        let mut input = shared.input.lock();
+        input
+            .as_mut()
+            .map_or(Poll::Ready(None), |input| input.poll_next_unpin(context))
+    });
+    (lent.boxed(), guard)
+}
+
+impl<T> Drop for Guard<T> {
+    fn drop(&mut self) {
+        *self.0.input.lock() = None;
+        self.0.reader.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests;
