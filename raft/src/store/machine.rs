@@ -78,7 +78,7 @@ pub(crate) struct Machine<G: Group> {
     journal: Journal,
     last: Option<LogId<G>>,
     membership: StoredMembership<G>,
-    snapshot: SharedSnapshot<G>,
+    snapshot: Arc<CurrentSnapshot<G>>,
     /// Lets go of whoever waits for this machine's end.
     end: Option<watch::Receiver<()>>,
 }
@@ -115,14 +115,17 @@ impl<G: Group> Machine<G> {
             journal,
             last,
             membership,
-            snapshot: Arc::new(Mutex::new(snapshot)),
+            snapshot: Arc::new(CurrentSnapshot {
+                stored: Arc::new(Mutex::new(snapshot)),
+                replacing: tokio::sync::Mutex::default(),
+            }),
             end: None,
         }
     }
 
     /// The current snapshot, as it will be when the machine has ended.
     pub(crate) fn shared_snapshot(&self) -> SharedSnapshot<G> {
-        Arc::clone(&self.snapshot)
+        Arc::clone(&self.snapshot.stored)
     }
 
     /// Waiting until the sender is closed is waiting for the machine's end: then nothing is written any
@@ -225,12 +228,9 @@ impl<G: Group> RaftStateMachine<Types<G>> for Machine<G> {
         meta: &SnapshotMeta<G>,
         state: G::State,
     ) -> Result<(), io::Error> {
-        keep::<G>(&self.journal, meta, &state).await?;
+        self.snapshot.advance(&self.journal, meta, &state).await?;
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        if !self.journal.is_none() {
-            *self.snapshot.lock() = Some((meta.clone(), state.clone()));
-        }
         {
             let mut now = self.applied.now.lock();
             *now = Now {
@@ -257,7 +257,7 @@ impl<G: Group> RaftStateMachine<Types<G>> for Machine<G> {
                 snapshot: self.applied.state(),
             }));
         }
-        let snapshot = self.snapshot.lock();
+        let snapshot = self.snapshot.stored.lock();
         Ok(snapshot.as_ref().map(|(meta, state)| Snapshot {
             meta: meta.clone(),
             snapshot: state.clone(),
@@ -276,7 +276,7 @@ pub(crate) struct Builder<G: Group> {
     meta: SnapshotMeta<G>,
     state: G::State,
     journal: Journal,
-    snapshot: SharedSnapshot<G>,
+    snapshot: Arc<CurrentSnapshot<G>>,
     /// As long as it builds, the machine has not ended.
     #[expect(dead_code, reason = "held, not read")]
     end: Option<watch::Receiver<()>>,
@@ -288,10 +288,9 @@ impl<G: Group> RaftSnapshotBuilder<Types<G>> for Builder<G> {
     async fn build_snapshot(
         &mut self,
     ) -> Result<Snapshot<CommittedLeader<G>, u64, (), G::State>, io::Error> {
-        if !self.journal.is_none() {
-            keep::<G>(&self.journal, &self.meta, &self.state).await?;
-            *self.snapshot.lock() = Some((self.meta.clone(), self.state.clone()));
-        }
+        self.snapshot
+            .advance(&self.journal, &self.meta, &self.state)
+            .await?;
         Ok(Snapshot {
             meta: self.meta.clone(),
             snapshot: self.state.clone(),
@@ -299,17 +298,40 @@ impl<G: Group> RaftSnapshotBuilder<Types<G>> for Builder<G> {
     }
 }
 
-/// Returns when the snapshot is on the disk, if it is to be there at all.
-async fn keep<G: Group>(
-    journal: &Journal,
-    meta: &SnapshotMeta<G>,
-    state: &G::State,
-) -> io::Result<()> {
-    if journal.is_none() {
-        return Ok(());
+/// The stored snapshot. openraft builds snapshots in a separate task, and may install a newer one meanwhile.
+struct CurrentSnapshot<G: Group> {
+    stored: SharedSnapshot<G>,
+    /// Held from the comparison until the write is synced.
+    replacing: tokio::sync::Mutex<()>,
+}
+
+impl<G: Group> CurrentSnapshot<G> {
+    /// Stores and syncs a snapshot, unless the group has no store or the stored snapshot is newer.
+    async fn advance(
+        &self,
+        journal: &Journal,
+        meta: &SnapshotMeta<G>,
+        state: &G::State,
+    ) -> io::Result<()> {
+        if journal.is_none() {
+            return Ok(());
+        }
+        let _replacing = self.replacing.lock().await;
+        let stored = self
+            .stored
+            .lock()
+            .as_ref()
+            .and_then(|(meta, _)| meta.last_log_id);
+        if stored > meta.last_log_id {
+            return Ok(());
+        }
+        let bytes = encode_snapshot::<G>(meta, state)?;
+        journal
+            .write(vec![Change::Put(Key::Snapshot, bytes)])
+            .await?;
+        *self.stored.lock() = Some((meta.clone(), state.clone()));
+        Ok(())
     }
-    let bytes = encode_snapshot::<G>(meta, state)?;
-    journal.write(vec![Change::Put(Key::Snapshot, bytes)]).await
 }
 
 /// A running group.

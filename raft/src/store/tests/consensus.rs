@@ -15,7 +15,7 @@ use crate::store::{
 };
 
 /// An observer that does nothing.
-struct NullObserver;
+pub(super) struct NullObserver;
 
 impl<G: Group> Observer<G> for NullObserver {
     fn applied(&self, _: u64, _: &G::State, _: &G::Command, _: &G::Outcome) {}

@@ -9,6 +9,7 @@ mod power_cut;
 mod rebuild;
 mod recovered;
 mod shadow;
+mod snapshot_race;
 mod waiting;
 mod watermark;
 

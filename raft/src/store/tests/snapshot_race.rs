@@ -1,0 +1,49 @@
+//! A snapshot that is being built must not replace a newer one from the leader.
+
+use std::sync::Arc;
+
+use openraft::impls::leader_id_adv::LeaderId;
+use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::vote::RaftLeaderIdExt;
+use raft_state::ControlState;
+use runtime::{Clock, Subsystem};
+
+use super::consensus::NullObserver;
+use crate::group::{ControlGroup, SnapshotMeta, StoredMembership};
+use crate::store::{Journal, LogStore, Machine, MemoryStore, Recovered};
+
+fn meta(index: u64) -> SnapshotMeta<ControlGroup> {
+    let leader = LeaderId::<u64, u64>::new_committed(1, 1);
+    SnapshotMeta::<ControlGroup> {
+        last_log_id: Some(openraft::LogId::new(leader, index)),
+        last_membership: StoredMembership::<ControlGroup>::default(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_build_keeps_the_installed_snapshot() {
+    for overlapping in [false, true] {
+        let (store, mut subsystem) = (MemoryStore::default(), Subsystem::default());
+        let read = || Recovered::<ControlGroup>::read(&store).unwrap();
+        let (journal, _) = Journal::on_task(store.clone(), Clock::start(), &mut subsystem);
+        let mut log = LogStore::durable(read(), journal.clone());
+        let (older, newer) = (Some((meta(5), ControlState::default())), meta(9));
+        let mut machine =
+            Machine::<ControlGroup>::new(older, Arc::default(), Arc::new(NullObserver), journal);
+
+        let mut builder = machine.get_snapshot_builder().await;
+        let install = machine.install_snapshot(&newer, ControlState::default());
+        if overlapping {
+            // The build starts while the installation waits for the disk.
+            futures::try_join!(install, builder.build_snapshot()).unwrap();
+        } else {
+            install.await.unwrap();
+            builder.build_snapshot().await.unwrap();
+        }
+        log.purge(newer.last_log_id.unwrap()).await.unwrap();
+
+        assert_eq!(read().snapshot.unwrap().0, newer);
+        let current = machine.get_current_snapshot().await.unwrap().unwrap();
+        assert_eq!(current.meta, newer);
+    }
+}
