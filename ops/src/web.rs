@@ -132,7 +132,8 @@ impl Supervisor {
     /// Until the node stops, or is to listen elsewhere.
     async fn serve(&self, settings: Settings, mut shutdown: Shutdown) -> Result<(), String> {
         let listen = settings.listen;
-        let listener = listener::bind(listen)
+        // Host-service addresses are served even while the node lacks its API address.
+        let listener = listener::bind_with(listen, !settings.also_listen.is_empty())
             .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
         let certificate = tls::Certificate::load(&self.directory, &settings, self.clock)?;
         tracing::info!(%listen, sha256 = certificate.fingerprint(), "HTTPS API listening");
@@ -151,6 +152,7 @@ impl Supervisor {
         self.web.0.send_replace(Status {
             driver: Some(context.driver.clone()),
             calls: context.calls.clone(),
+            trouble: listener::absence(listen),
             ..Status::default()
         });
         let following = async {
@@ -160,6 +162,11 @@ impl Supervisor {
                 && let Some(now) = self.port.settings().filter(|now| now.listen == listen)
             {
                 configured.send_replace(Arc::new(now));
+                if self.web.trouble().is_some() {
+                    self.web
+                        .0
+                        .send_modify(|status| status.trouble = listener::absence(listen));
+                }
             }
         };
         let working = async {

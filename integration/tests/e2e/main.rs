@@ -32,6 +32,7 @@ mod robustness;
 mod routes;
 mod setup;
 mod split;
+mod startup;
 mod support;
 mod survivor;
 mod svr;
@@ -81,6 +82,7 @@ const SUITES: &[Suite] = &[
     ("routes", routes::CASES),
     ("setup", setup::CASES),
     ("split", split::CASES),
+    ("startup", startup::CASES),
     ("survivor", survivor::CASES),
     ("svr", svr::CASES),
     ("switchover", switchover::CASES),

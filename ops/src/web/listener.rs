@@ -84,7 +84,12 @@ impl Drop for ConnectionSlot {
     }
 }
 
-pub(super) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    bind_with(address, false)
+}
+
+/// With `freebind`, succeeds even if no device has the address yet.
+pub(super) fn bind_with(address: SocketAddr, freebind: bool) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()
     } else {
@@ -92,8 +97,19 @@ pub(super) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     }?;
     socket.set_reuseaddr(true)?;
     socket.set_send_buffer_size(SEND_BUFFER)?;
+    match address {
+        SocketAddr::V4(_) => socket2::SockRef::from(&socket).set_freebind_v4(freebind)?,
+        SocketAddr::V6(_) => socket2::SockRef::from(&socket).set_freebind_v6(freebind)?,
+    }
     socket.bind(address)?;
     socket.listen(BACKLOG)
+}
+
+/// Says why clients cannot reach `address`, if no device has it.
+pub(super) fn absence(address: SocketAddr) -> Option<String> {
+    let error = std::net::UdpSocket::bind((address.ip(), 0)).err()?;
+    (error.kind() == io::ErrorKind::AddrNotAvailable)
+        .then(|| format!("cannot listen on {address}: {error}"))
 }
 
 /// The listeners of [`super::Settings::also_listen`]; `None` where binding failed.

@@ -67,7 +67,7 @@ pub async fn start(
     check_marker(&control_store(&plan))?;
     make_room(&plan.data_dir)?;
     let lives = lives(&plan, &unborn, secured.as_ref()).await?;
-    // Before any life is noted: a machine whose address is not there yet starts again and again.
+    // Before any life is noted: a member whose port is in use is restarted repeatedly.
     let listeners = bind(std::mem::replace(
         &mut plan.listen,
         Listen::Bound(Vec::new()),

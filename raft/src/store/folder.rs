@@ -36,17 +36,23 @@ impl Lock {
 
 /// A process that is ending, or one that another thread is just starting, may hold the lock for a moment.
 const LOCK_TRIES: u32 = 50;
+/// A killed node keeps its data directory until the kernel has closed its packet sockets and devices, which can take seconds.
+const PROCESS_LOCK_TRIES: u32 = 1_000;
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// Takes the store's lock; `None` if another process has it and keeps it.
 pub(super) fn lock(path: &Path) -> io::Result<Option<Lock>> {
+    lock_within(path, LOCK_TRIES)
+}
+
+fn lock_within(path: &Path, tries: u32) -> io::Result<Option<Lock>> {
     if let Some(parent) = path.parent() {
         create_folder(parent)?;
     }
     // Beside the folder, which may be replaced while the lock is held.
     let lock = beside(path, "lock");
     let file = File::create(&lock)?;
-    for _ in 0..LOCK_TRIES {
+    for _ in 0..tries {
         match file.try_lock() {
             Ok(()) => {
                 return Ok(Some(Lock {
@@ -67,7 +73,7 @@ pub(crate) fn occupy(data_dir: &Path) -> Result<Lock, StoreError> {
         path: data_dir.to_owned(),
         source,
     };
-    let lock = lock(&data_dir.join("process")).map_err(unusable)?;
+    let lock = lock_within(&data_dir.join("process"), PROCESS_LOCK_TRIES).map_err(unusable)?;
     if let Err(error) = close_to_others(data_dir) {
         tracing::warn!(%error, folder = %data_dir.display(), "other users on this machine may be able to read the configuration");
     }

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 
 use crate::error::StartError;
@@ -11,7 +12,8 @@ use crate::plan::Listen;
 
 /// Between two tries at an address that is in use, and how many there are.
 const PAUSE: Duration = Duration::from_millis(50);
-const PAUSES: u32 = 10;
+const PAUSES: u32 = 100;
+const BACKLOG: i32 = 128;
 
 /// Takes the addresses on which other members reach this one.
 pub(crate) async fn bind(listen: Listen) -> Result<Vec<std::net::TcpListener>, StartError> {
@@ -31,13 +33,32 @@ pub(crate) async fn bind(listen: Listen) -> Result<Vec<std::net::TcpListener>, S
 async fn bind_to(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     let mut pauses = 0..PAUSES;
     loop {
-        match std::net::TcpListener::bind(address) {
+        match std::net::TcpListener::bind(address).or_else(|error| bind_absent(address, error)) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && pauses.next().is_some() => {
                 tokio::time::sleep(PAUSE).await;
             }
             bound => return bound,
         }
     }
+}
+
+/// Listens on `address` if `error` says that no device has it. Connections arrive once it is assigned.
+///
+/// A direct cable to a dead peer has no carrier, and network managers then assign no address.
+fn bind_absent(address: SocketAddr, error: io::Error) -> io::Result<std::net::TcpListener> {
+    if error.kind() != io::ErrorKind::AddrNotAvailable {
+        return Err(error);
+    }
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    match address {
+        SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
+        SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
+    }
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    tracing::warn!(%address, "no device has this address; other members cannot connect to it until it is assigned");
+    Ok(socket.into())
 }
 
 /// Makes bound sockets usable by the current runtime.
@@ -56,7 +77,7 @@ pub(crate) fn adopt(listeners: Vec<std::net::TcpListener>) -> Result<Vec<TcpList
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_address_that_is_about_to_be_free_is_waited_for() {
         let former = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = former.local_addr().unwrap();
