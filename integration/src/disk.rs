@@ -1,4 +1,4 @@
-//! A small file system of its own, which a test can fill.
+//! A small file system of its own, which a test can fill or make read-only.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -22,6 +22,28 @@ impl Disk {
         Ok(Self {
             path: path.to_owned(),
         })
+    }
+
+    /// Covers the directory `path` with a read-only view of itself, until the result is dropped.
+    ///
+    /// Unlike a remount, this works while files are open for writing. Those stay writable.
+    pub fn read_only(path: &Path) -> Result<Self> {
+        let none = None::<&str>;
+        mount(Some(path), path, none, MsFlags::MS_BIND, none)?;
+        let view = Self {
+            path: path.to_owned(),
+        };
+        // A user namespace may not clear restrictions that the mount inherited.
+        let restrictions =
+            MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+        mount(
+            none,
+            path,
+            none,
+            MsFlags::MS_REMOUNT | MsFlags::MS_BIND | restrictions,
+            none,
+        )?;
+        Ok(view)
     }
 
     /// Leaves no byte free.

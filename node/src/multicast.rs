@@ -1,6 +1,5 @@
 //! Connects the `multicast` crate to the configuration, the data plane, pimd and the peer.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,8 +41,6 @@ pub(crate) struct MulticastTask {
     pub(crate) peer: PeerClient,
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
-    /// The directory of FRR's sockets.
-    pub(crate) frr_home: PathBuf,
 }
 
 impl MulticastTask {
@@ -156,8 +153,14 @@ impl MulticastTask {
     async fn poll_pimd(&self) {
         loop {
             let (started, process) = (self.clock.now(), self.pimd_process());
-            let state = match process {
-                Some(_) => frr::pim_state(&self.frr_home).await,
+            let home = self
+                .routing
+                .borrow()
+                .stack
+                .as_ref()
+                .map(|it| it.home.clone());
+            let state = match process.and(home) {
+                Some(home) => frr::pim_state(&home).await,
                 None => None,
             };
             // A new pimd's empty table must not pass for a withdrawal by the old one.

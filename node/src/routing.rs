@@ -11,6 +11,7 @@
 //! because a full table occupies it for seconds.
 
 pub(crate) mod convergence;
+mod home;
 mod local;
 pub(crate) mod next_hops;
 mod peer_failures;
@@ -21,7 +22,7 @@ mod updates;
 mod view;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,7 +61,7 @@ pub(crate) struct RoutingContext {
     pub(crate) roles: Roles,
     /// Where FRR's daemons are.
     pub(crate) programs: frr::Installation,
-    /// Where their sockets are to be.
+    /// The usual directory of their sockets.
     pub(crate) home: PathBuf,
     /// The routes that the cluster is to have.
     pub(crate) shared: watch::Sender<Option<Fib>>,
@@ -217,13 +218,21 @@ impl Router {
         self.sweeps.drain(..surplus);
     }
 
+    /// The directory of the running daemons' sockets.
+    fn home(&self) -> &Path {
+        self.here
+            .as_ref()
+            .and_then(LocalStack::home)
+            .unwrap_or(&self.around.home)
+    }
+
     async fn take_leave(&mut self) {
         let daemons = self
             .here
             .iter()
             .flat_map(|here| here.status().daemons.into_keys());
         let daemons: Vec<_> = daemons.collect();
-        frr::take_leave(&self.around.home, &daemons, self.around.clock).await;
+        frr::take_leave(self.home(), &daemons, self.around.clock).await;
     }
 
     async fn look(&mut self) {

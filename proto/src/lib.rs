@@ -28,6 +28,7 @@ pub mod ops {
 
 pub mod badge;
 mod connection;
+pub mod socket_path;
 mod stamp;
 
 pub use connection::AdmittedConnection;

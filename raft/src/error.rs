@@ -179,6 +179,14 @@ pub enum StoreError {
         /// What must be left.
         needed_bytes: u64,
     },
+    /// The disk is read-only or fails. The call may be repeated.
+    #[error("the store {path} cannot be written: {reason}")]
+    Unwritable {
+        /// The store.
+        path: PathBuf,
+        /// The latest error.
+        reason: String,
+    },
     /// Another library than the chosen one has written it. Nothing was touched.
     #[error(
         "the store {path} was written by {found}, but {wanted} is configured: choose {found}, \

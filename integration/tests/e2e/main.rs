@@ -39,6 +39,7 @@ mod svr;
 mod switchover;
 mod timeline;
 mod tracking;
+mod unwritable_disk;
 mod upgrade;
 mod vrrp_changes;
 
@@ -87,6 +88,7 @@ const SUITES: &[Suite] = &[
     ("svr", svr::CASES),
     ("switchover", switchover::CASES),
     ("tracking", tracking::CASES),
+    ("unwritable_disk", unwritable_disk::CASES),
     ("upgrade", upgrade::CASES),
     ("vrrp_changes", vrrp_changes::CASES),
 ];

@@ -11,7 +11,6 @@ use lab::harness::{Case, case};
 use lab::host::Change;
 use lab::link::{Plug, Wire};
 use lab::sandbox::Sandbox;
-use lab::topology::files::RAFT_PORT;
 use lab::topology::pair_witness::{WITNESS, net};
 use lab::topology::{Arbiter, Side};
 
@@ -23,6 +22,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_restart_waits_for_the_killed_process),
 ];
 
+const RAFT_PORT: u16 = 7400;
 const A: Member = Member::Node(Side::A);
 const B: Member = Member::Node(Side::B);
 

@@ -4,6 +4,7 @@ mod both;
 mod commits;
 mod options;
 mod provider;
+mod read_only;
 mod restarts;
 mod versions;
 
@@ -64,6 +65,7 @@ pub(crate) const CASES: &[Case] = &[
     )
     .slow()
     .timeout(Duration::from_mins(9)),
+    case!(read_only::frr_restarts_with_a_read_only_data_directory),
     case!(versions::an_unsupported_frr_is_refused_until_it_is_replaced),
     case!(no_packet_is_lost_with_any_daemon).exclusive().slow(),
     case!(a_neighbour_without_graceful_restart_is_named).slow(),

@@ -7,7 +7,6 @@ use std::path::Path;
 use clap::Parser;
 use config::bootstrap::FastPathChoice;
 use serde_json::Value;
-use tokio::net::UnixStream;
 
 use super::drivers::hypervisor_setting;
 use super::report::{Check, Report};
@@ -19,7 +18,7 @@ pub(super) struct Process(pub(super) i32);
 
 pub(super) async fn find(site: &Site, check: &mut Check<'_>) -> Option<Process> {
     let socket = &site.bootstrap.as_ref()?.api_socket;
-    match UnixStream::connect(socket)
+    match proto::socket_path::connect(socket)
         .await
         .and_then(|it| it.peer_cred())
     {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use super::replica::Replica;
-use super::{RoutingContext, Swept};
+use super::{RoutingContext, Swept, home};
 use crate::plan::routes::Intent;
 use crate::process::format::millis;
 
@@ -51,6 +52,10 @@ struct Run {
     made_of: (Arc<Intent>, Vec<DependentRoute>, bool),
     /// The FRR version that the plan is for.
     version: frr::Version,
+    /// The directory of the daemons' sockets.
+    home: PathBuf,
+    /// The time of the last daemon failure after which `home` was checked.
+    checked_failure: Option<Instant>,
     speaker: Arc<Speaker>,
     orders: watch::Sender<Orders>,
     events: Mailbox<Event>,
@@ -62,6 +67,10 @@ impl LocalStack {
     pub(super) fn status(&self) -> Status {
         let status = self.run.as_ref().map(|run| run.status.borrow().clone());
         status.unwrap_or_default()
+    }
+
+    pub(super) fn home(&self) -> Option<&Path> {
+        self.run.as_ref().map(|run| run.home.as_path())
     }
 
     pub(super) fn speaker(&self) -> Option<Arc<Speaker>> {
@@ -151,8 +160,10 @@ impl LocalStack {
     ) {
         let now = around.clock.now();
         let version = around.programs.version(now).ok();
-        if self.run.as_ref().is_some_and(|run| {
-            run.made_of.0.twins != intent.twins || version.is_some_and(|it| it != run.version)
+        if self.run.as_mut().is_some_and(|run| {
+            run.made_of.0.twins != intent.twins
+                || version.is_some_and(|it| it != run.version)
+                || run.needs_new_home(&around.home)
         }) {
             self.stop(now);
         }
@@ -247,7 +258,8 @@ impl Run {
         stands_by: bool,
     ) -> anyhow::Result<Self> {
         let version = around.programs.version(around.clock.now());
-        let folders = (around.programs.directory(), around.home.as_path());
+        let home = home::choose(&around.home);
+        let folders = (around.programs.directory(), home.as_path());
         let stack = Stack::prepare(folders, &intent.twins, around.clock).await?;
         let mut tasks = JoinSet::new();
         let (namespace, ends) = stack.twins();
@@ -267,6 +279,8 @@ impl Run {
         let mut run = Self {
             made_of: (Arc::clone(intent), dependent.to_vec(), stands_by),
             version: version.unwrap_or(frr::Version::OLDEST),
+            home,
+            checked_failure: None,
             speaker: Arc::default(),
             orders: watch::Sender::default(),
             events,
@@ -277,6 +291,20 @@ impl Run {
         run.tasks
             .spawn(stack.run(run.orders.subscribe(), outlet, told));
         Ok(run)
+    }
+
+    /// Whether a daemon has exited and cannot create its socket again, because `usual` has become unwritable.
+    fn needs_new_home(&mut self, usual: &Path) -> bool {
+        let latest = self
+            .status
+            .borrow()
+            .daemons
+            .values()
+            .filter_map(|it| Some(it.last_failure.as_ref()?.0))
+            .max();
+        std::mem::replace(&mut self.checked_failure, latest) != latest
+            && self.home == usual
+            && home::choose(usual) != usual
     }
 
     fn replan(&mut self) {

@@ -84,7 +84,7 @@ impl View {
             routing::overlay(&intent.configured.fib, &learnt, &router.dependent)
         };
         let stack = here.map(|here| StackView {
-            home: router.around.home.clone(),
+            home: router.home().to_owned(),
             is_connected: here.rib.is_connected(),
             stale: here.rib.stale().clone(),
             selected: Origin::ALL

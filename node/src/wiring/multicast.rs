@@ -19,7 +19,6 @@ pub(super) fn start(parts: &Parts, view: &NodeView, subsystem: &mut Subsystem) {
         },
         running: view.running.clone(),
         routing: view.routing.clone(),
-        frr_home: parts.data_directory.join("frr"),
     };
     subsystem.spawn("multicast", task.run(subsystem.shutdown()));
 }

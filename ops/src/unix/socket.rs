@@ -83,6 +83,26 @@ pub enum ServeError {
     },
 }
 
+impl ServeError {
+    /// Whether the socket's disk is full, read-only or failing.
+    pub(super) fn is_disk_fault(&self) -> bool {
+        /// `io::ErrorKind` has no variant for it.
+        const EIO: i32 = 5;
+        let (Self::Unknown { cause, .. } | Self::Folder { cause, .. } | Self::Bind { cause, .. }) =
+            self
+        else {
+            return false;
+        };
+        cause.raw_os_error() == Some(EIO)
+            || matches!(
+                cause.kind(),
+                io::ErrorKind::ReadOnlyFilesystem
+                    | io::ErrorKind::StorageFull
+                    | io::ErrorKind::QuotaExceeded
+            )
+    }
+}
+
 /// Listens at `path`, in the place of a socket that nobody answers on any more.
 pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
     let length = path.as_os_str().as_bytes().len();

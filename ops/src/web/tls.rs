@@ -46,7 +46,14 @@ impl Certificate {
         let wrong =
             |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", file.display());
         if *file == own && made.is_none_or(|made| now.abs_diff(made) > RENEWAL) {
-            make(&own, settings, now).map_err(|error| wrong(&error))?;
+            let (pem, certificate) = generate(settings, now).map_err(|error| wrong(&error))?;
+            if let Err(error) = save(&own, &pem, &certificate) {
+                tracing::warn!(%error, file = %own.display(), "cannot save a new API certificate; using the previous one, or a temporary one");
+                if !own.exists() {
+                    return Self::of(pem.as_bytes(), (given.clone(), Vec::new()))
+                        .map_err(|error| wrong(&error));
+                }
+            }
         }
         let pem = std::fs::read(file).map_err(|error| wrong(&error))?;
         Self::of(&pem, (given.clone(), pem.clone())).map_err(|error| wrong(&error))
@@ -96,8 +103,8 @@ impl Certificate {
     }
 }
 
-/// Writes `file` with key and certificate, and the certificate alone beside it, for clients to trust.
-fn make(file: &Path, settings: &Settings, now: Duration) -> Result<(), Box<dyn std::error::Error>> {
+/// Returns a new key with its certificate, and the certificate alone, in PEM.
+fn generate(settings: &Settings, now: Duration) -> Result<(String, String), rcgen::Error> {
     let mut parameters = rcgen::CertificateParams::new([settings.listen.ip().to_string()])?;
     let name = format!(
         "Tandem node {}.{}",
@@ -112,7 +119,11 @@ fn make(file: &Path, settings: &Settings, now: Duration) -> Result<(), Box<dyn s
     parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
     let key = rcgen::KeyPair::generate()?;
     let certificate = parameters.self_signed(&key)?.pem();
-    std::fs::write(file.with_extension("crt"), &certificate)?;
+    Ok((key.serialize_pem() + &certificate, certificate))
+}
+
+/// Writes `pem` to `file`, and `certificate` beside it for clients to trust.
+fn save(file: &Path, pem: &str, certificate: &str) -> std::io::Result<()> {
     let draft = file.with_extension("new");
     let mut written = std::fs::File::options()
         .write(true)
@@ -120,7 +131,8 @@ fn make(file: &Path, settings: &Settings, now: Duration) -> Result<(), Box<dyn s
         .truncate(true)
         .mode(0o600)
         .open(&draft)?;
-    written.write_all((key.serialize_pem() + &certificate).as_bytes())?;
+    written.write_all(pem.as_bytes())?;
     written.sync_all()?;
-    Ok(std::fs::rename(draft, file)?)
+    std::fs::write(file.with_extension("crt"), certificate)?;
+    std::fs::rename(draft, file)
 }

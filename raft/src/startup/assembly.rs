@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use raft_state::{ControlState, Incarnation};
 use runtime::{Clock, Shutdown, Subsystem};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::cluster::Cluster;
 use crate::consensus::propose::{ProposalQueue, Proposer, serve_proposals};
@@ -31,11 +31,16 @@ use crate::replication::publisher;
 use crate::server::{Server, poll_members};
 use crate::store::{Journal, KvStore, Recovered, StorageHealth};
 
+/// Delivers the store's content once a disk that was unwritable at startup has recorded this incarnation.
+pub(crate) type DeferredStart = oneshot::Receiver<Recovered<ControlGroup>>;
+
 /// What both groups are put together from.
 pub(crate) struct Parts {
     pub(crate) local: Arc<Local>,
     pub(crate) peers: Peers,
     pub(crate) recovered: Recovered<ControlGroup>,
+    /// If set, `recovered` is only published, and both groups wait for this.
+    pub(crate) deferred: Option<DeferredStart>,
     pub(crate) journal: Journal,
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
@@ -101,6 +106,7 @@ pub async fn start_in<S: KvStore>(
         local: Arc::new(local),
         peers: transport,
         recovered,
+        deferred: None,
         journal,
         storage,
     };
@@ -148,12 +154,12 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
         questions: asked,
         answers,
     };
-    let keeping = keeper.run(parts.recovered, channels);
-    inner.spawn("lineages", until(inner.shutdown(), keeping));
+    let recorded = start_control(keeper, channels, parts.recovered, parts.deferred, inner);
     let (counter, tickets) = ProposalQueue::new();
     let attending = serve_proposals(control.clone(), tickets, inner.shutdown());
     inner.spawn("proposals", attending);
-    let state = start_state((control.clone(), state, hub), agreed.clone(), inner);
+    let groups = (control.clone(), state, hub);
+    let state = start_state(groups, agreed.clone(), recorded, inner);
     let control = Control {
         local: control.local,
         peers: control.peers,
@@ -171,6 +177,29 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
         counsel: None,
     };
     (cluster, server)
+}
+
+/// Starts the control group's supervisor. The receiver completes when this incarnation is on the disk.
+fn start_control(
+    supervisor: Supervisor,
+    channels: Channels,
+    recovered: Recovered<ControlGroup>,
+    deferred: Option<DeferredStart>,
+    inner: &mut Subsystem,
+) -> oneshot::Receiver<()> {
+    let (sender, recorded) = oneshot::channel();
+    let task = async move {
+        let recovered = match deferred {
+            Some(deferred) => deferred.await,
+            None => Ok(recovered),
+        };
+        if let Ok(recovered) = recovered {
+            let _shutting_down = sender.send(());
+            supervisor.run(recovered, channels).await;
+        }
+    };
+    inner.spawn("lineages", until(inner.shutdown(), task));
+    recorded
 }
 
 /// Shows what the store knows to be agreed on, and then what comes.
@@ -200,6 +229,7 @@ pub(crate) async fn until(mut shutdown: Shutdown, task: impl Future<Output = ()>
 fn start_state(
     (control, state, hub): (Proposer<ControlGroup>, Proposer<MemoryGroup>, Arc<Hub>),
     agreed: watch::Receiver<Arc<ControlState>>,
+    recorded: oneshot::Receiver<()>,
     inner: &mut Subsystem,
 ) -> StateGroup {
     let local = Arc::clone(&state.local);
@@ -212,7 +242,13 @@ fn start_state(
         hub: Arc::clone(&hub),
         pending: Arc::clone(&pending),
     };
-    inner.spawn("generations", until(inner.shutdown(), generations.run()));
+    let supervising = async move {
+        // The incarnation is this member's Raft ID. A later process could reuse an unrecorded one, and vote twice.
+        if recorded.await.is_ok() {
+            generations.run().await;
+        }
+    };
+    inner.spawn("generations", until(inner.shutdown(), supervising));
     let publisher = publisher::Publisher {
         proposer: state.clone(),
         pending: Arc::clone(&pending),

@@ -17,7 +17,7 @@ use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{mpsc, oneshot};
 use types::Name;
 
-use super::assembly::{Parts, assemble, is_restorable, lacks_members};
+use super::assembly::{DeferredStart, Parts, assemble, is_restorable, lacks_members};
 use crate::cluster::Cluster;
 use crate::consensus::slot::InstanceSlot;
 use crate::error::StartError;
@@ -34,13 +34,15 @@ use crate::plan::{ClusterPlan, Listen, TlsFiles};
 use crate::protocol::transport::Peers;
 use crate::server::grpc::{Service, adopt, bind, serve};
 use crate::store::{
-    DiskStore, Journal, KvStore, Recovered, check_marker, damaged_beside, is_beside, make_room,
-    note_incarnation, occupy, open_or_replace, put_away_if_older, reserve_space,
+    Journal, Recovered, ReopeningStore, check_marker, damaged_beside, is_beside, occupy,
+    put_away_if_older,
 };
 
 mod incarnations;
+mod storage;
 
 use incarnations::{doubt, lives, settle};
+use storage::Storage;
 
 /// Worker threads of the groups' runtime: one for the consensus, one for what others send meanwhile.
 const WORKERS: usize = 2;
@@ -65,7 +67,6 @@ pub async fn start(
     let secured = secured.transpose()?;
     let occupied = occupy(&plan.data_dir)?;
     check_marker(&control_store(&plan))?;
-    make_room(&plan.data_dir)?;
     let lives = lives(&plan, &unborn, secured.as_ref()).await?;
     // Before any life is noted: a member whose port is in use is restarted repeatedly.
     let listeners = bind(std::mem::replace(
@@ -82,9 +83,8 @@ pub async fn start(
     local.trails = is_restorable(&plan) && local.follows.is_some() && local.follows < lives.last;
     local.silence = lives.silence;
     local.doubt = doubt(&plan, &local).map_err(|source| unusable(&plan, source))?;
-    let (mut store, mut recovered) = open_store(&plan, lives.begins)?;
-    *local.latest_lineage.get_mut() = store.latest_lineage();
-    local.prepare_vote(&mut recovered, &mut store)?;
+    let storage = Storage::of(&plan);
+    let (opened, recovered) = storage.load(&local)?;
     local.trails |= is_restorable(&plan) && lacks_members(&plan, &recovered);
     local.had_content = had_content(&plan, &recovered);
     if local.had_content && recovered.is_blank() && lives.last.is_some() {
@@ -93,14 +93,16 @@ pub async fn start(
             "the store has lost its data; restoring it from the other members"
         );
     }
-    reserve_space(&plan.data_dir);
+    let local = Arc::new(local);
+    let (store, deferred) = storage.into_store(opened, Arc::clone(&local));
     let prepared = Prepared {
-        local: Arc::new(local),
+        local,
         secured,
         listeners,
         path,
         store,
         recovered,
+        deferred,
     };
     let runtime = threads(prepared.local.is_witness()).map_err(StartError::Threads)?;
     let (ready, started) = oneshot::channel();
@@ -176,21 +178,6 @@ pub fn damaged_stores(data_dir: &Path) -> Vec<PathBuf> {
     damaged_beside(&data_dir.join(CONTROL))
 }
 
-/// Opens the control group's store for the life that begins. A damaged one is moved aside if the others can
-/// restore it.
-fn open_store(
-    plan: &ClusterPlan,
-    begins: Incarnation,
-) -> Result<(DiskStore, Recovered<ControlGroup>), StartError> {
-    let path = control_store(plan);
-    let opened = open_or_replace(&path, plan.store, begins, !is_restorable(plan))?;
-    // In this order: see `store::incarnation`.
-    note_incarnation(&path, begins)
-        .and_then(|()| note_incarnation(&plan.data_dir, begins))
-        .map_err(|source| unusable(plan, source))?;
-    Ok(opened)
-}
-
 /// Whether this member has ever held something that was agreed on: it does now, has kept it aside, or its store was moved
 /// away; or node.toml has a list of members.
 fn had_content(plan: &ClusterPlan, recovered: &Recovered<ControlGroup>) -> bool {
@@ -204,8 +191,9 @@ struct Prepared {
     listeners: Vec<TcpListener>,
     /// Where the store is.
     path: PathBuf,
-    store: DiskStore,
+    store: ReopeningStore,
     recovered: Recovered<ControlGroup>,
+    deferred: Option<DeferredStart>,
 }
 
 async fn run(
@@ -278,6 +266,7 @@ fn begin(prepared: Prepared, inner: &mut Subsystem) -> Result<Cluster, StartErro
         local,
         peers,
         recovered: prepared.recovered,
+        deferred: prepared.deferred,
         journal,
         storage,
     };

@@ -5,6 +5,8 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
+use nix::errno::Errno;
+
 use super::engine::EngineError;
 use crate::error::StoreError;
 
@@ -53,4 +55,29 @@ pub(super) fn io_error(path: &Path, source: io::Error) -> StoreError {
         path: path.to_owned(),
         source,
     }
+}
+
+pub(crate) fn unwritable(path: &Path, cause: &dyn std::error::Error) -> StoreError {
+    // The outer messages repeat the path, and give advice for a failed start.
+    let mut root = cause;
+    while let Some(inner) = root.source() {
+        root = inner;
+    }
+    StoreError::Unwritable {
+        path: path.to_owned(),
+        reason: root.to_string(),
+    }
+}
+
+/// Whether a full, read-only or failing disk caused `error`, rather than the content or a wrong set-up.
+pub(crate) fn is_disk_fault(error: &(dyn std::error::Error + 'static)) -> bool {
+    let errno = error
+        .downcast_ref()
+        .and_then(io::Error::raw_os_error)
+        .map(Errno::from_raw);
+    matches!(
+        errno,
+        Some(Errno::EROFS | Errno::ENOSPC | Errno::EDQUOT | Errno::EFBIG | Errno::EIO)
+    ) || matches!(error.downcast_ref(), Some(StoreError::NoSpace { .. }))
+        || error.source().is_some_and(is_disk_fault)
 }

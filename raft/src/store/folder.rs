@@ -12,11 +12,12 @@
 //! ```
 
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
+use super::classify_error::{io_error, is_disk_fault};
 use super::files::{beside, close_to_others, create_folder, remove_folder, sync_name};
 use crate::error::StoreError;
 
@@ -51,7 +52,11 @@ fn lock_within(path: &Path, tries: u32) -> io::Result<Option<Lock>> {
     }
     // Beside the folder, which may be replaced while the lock is held.
     let lock = beside(path, "lock");
-    let file = File::create(&lock)?;
+    let file = match File::create(&lock) {
+        // flock also works on a read-only descriptor.
+        Err(error) if is_disk_fault(&error) => File::open(&lock).map_err(|_| error)?,
+        created => created?,
+    };
     for _ in 0..tries {
         match file.try_lock() {
             Ok(()) => {
@@ -80,6 +85,23 @@ pub(crate) fn occupy(data_dir: &Path) -> Result<Lock, StoreError> {
     lock.ok_or_else(|| StoreError::InUse {
         path: data_dir.to_owned(),
     })
+}
+
+/// Writes and syncs a file beside the store `path`. An engine would report some write errors as damage.
+pub(crate) fn probe(path: &Path) -> Result<(), StoreError> {
+    let probe = beside(path, "probe");
+    let written = File::create(&probe).and_then(|mut file| {
+        file.write_all(b"probe\n")?;
+        file.sync_data()
+    });
+    written
+        .and(fs::remove_file(&probe))
+        .map_err(|source| io_error(path, source))
+}
+
+/// Whether there is a store at `path`, or one whose replacement was interrupted.
+pub(super) fn exists(path: &Path) -> bool {
+    path.is_dir() || retired(path).is_dir()
 }
 
 /// Where a store is built that is to be at `path`.

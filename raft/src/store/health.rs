@@ -11,7 +11,7 @@ use super::keyspace::Headroom;
 pub struct StorageHealth {
     /// How much room there is; `None` when that cannot be told.
     pub room: Option<Headroom>,
-    /// What the store waits for, while its disk is full.
+    /// What the store waits for, while its disk is full or unwritable.
     pub full: Option<NoRoom>,
     /// Since when a write is under way.
     pub writing: Option<Instant>,
@@ -50,7 +50,7 @@ impl StorageHealth {
     }
 }
 
-/// A write that waits for room.
+/// A write that waits for a full or unwritable disk.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct NoRoom {
     /// Since when.

@@ -121,7 +121,7 @@ impl Headroom {
 /// A key-value store that one thread owns.
 pub trait KvStore: Send + 'static {
     /// Makes all `changes` or none. They need not be on the disk yet. After [`StoreError::NoSpace`]
-    /// nothing has changed, and the same may be tried again; after any other error the store is useless.
+    /// or [`StoreError::Unwritable`] nothing has changed, and the call may be repeated. Any other error is permanent.
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError>;
     /// The same for the little that a start cannot do without: it may use the room that was put by for that.
     fn write_at_start(&mut self, changes: &[Change]) -> Result<(), StoreError> {
@@ -134,6 +134,10 @@ pub trait KvStore: Send + 'static {
     }
     /// Returns when everything written before is on the disk.
     fn sync(&mut self) -> Result<(), StoreError>;
+    /// Detects a disk that has stopped accepting writes, and reopens the store once it accepts them again.
+    fn check_writable(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
     /// The latest lineage of which a store in this place has held something, also if that store is lost: what a node
     /// agreed on alone was nowhere else. `None` where nothing remembers it.
     fn latest_lineage(&self) -> Option<ControlLineage> {

@@ -5,7 +5,7 @@
 //!       │                               (in memory)            ▲ one flush per batch
 //!       └───── apply, snapshot ───────► Machine ───────────────┘ (control group snapshots)
 //!
-//!   KvStore:  DiskStore ── ledger, watermark ──► engine (sled | redb)
+//!   KvStore:  ReopeningStore ──► DiskStore ── ledger, watermark ──► engine (sled | redb)
 //!             MemoryStore (tests)
 //! ```
 
@@ -27,7 +27,9 @@ mod machine;
 mod memory;
 mod number;
 mod on_disk;
+mod read_only;
 mod recovery;
+mod reopening;
 mod reserve;
 mod suspected_rollback;
 mod sync_position;
@@ -36,8 +38,9 @@ mod tests;
 mod version;
 mod watermark;
 
+pub(crate) use classify_error::{is_disk_fault, unwritable};
 pub(crate) use codec::{decode, encode};
-pub(crate) use folder::occupy;
+pub(crate) use folder::{occupy, probe};
 pub use health::{NoRoom, StorageHealth};
 pub(crate) use incarnation::{last_incarnation, next_incarnation, note_incarnation};
 pub(crate) use journal::Journal;
@@ -48,7 +51,9 @@ pub(crate) use machine::{Applied, Consensus, Machine, Observer, SharedSnapshot};
 #[cfg(test)]
 pub(crate) use memory::MemoryStore;
 pub(crate) use on_disk::DiskStore;
+pub(crate) use read_only::read_copy;
 pub(crate) use recovery::{damaged_beside, is_beside, open_or_replace, put_away_if_older};
+pub(crate) use reopening::ReopeningStore;
 pub(crate) use reserve::{make_room, reserve_space};
 pub(crate) use suspected_rollback::SuspectedRollback;
 pub(crate) use sync_position::SyncPosition;

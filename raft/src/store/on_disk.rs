@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 use raft_state::ControlLineage;
 use types::ClusterVersion;
 
-use super::classify_error::{damaged, gone, guarded, io_error};
+use super::classify_error::{damaged, gone, guarded, io_error, is_disk_fault};
 use super::engine::{Engine, EngineError, Raw};
 use super::folder::Lock;
 use super::incarnation::{last_incarnation, note_incarnation};
 use super::keyspace::{Change, Headroom, Key, KvStore};
 use super::latest_lineage::Reached;
-use super::ledger::Ledger;
+use super::ledger::{Head, Ledger};
 use super::reserve::{START_BYTES, START_WRITE_BYTES};
 use super::watermark::Watermark;
 use super::{files, folder, ledger, version};
@@ -26,7 +26,7 @@ use crate::error::StoreError;
 use crate::plan::StoreKind;
 
 /// Free space that must be left beside a write: the engines need room to move what they hold.
-const RESERVE_BYTES: u64 = 16 << 20;
+pub(super) const RESERVE_BYTES: u64 = 16 << 20;
 /// Below this size nobody minds what the store takes up.
 const SMALL_BYTES: u64 = 16 << 20;
 /// How many times its live data a store may take up, before it is built anew.
@@ -119,6 +119,11 @@ impl DiskStore {
             }
             result => result.map(|_| store),
         }
+    }
+
+    /// The number of writes so far, and the checksum of the content.
+    pub(super) const fn head(&self) -> Head {
+        self.ledger.head()
     }
 
     /// Builds the store anew beside itself, and puts it in its own place.
@@ -244,6 +249,14 @@ impl KvStore for DiskStore {
             confirmed = self.watermark.settle();
         }
         confirmed.map_err(|source| self.fails(io_error(&self.path, source)))
+    }
+
+    fn check_writable(&mut self) -> Result<(), StoreError> {
+        self.usable()?;
+        match self.watermark.check_writable() {
+            Err(source) if is_disk_fault(&source) => Err(io_error(&self.path, source)),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     fn latest_lineage(&self) -> Option<ControlLineage> {

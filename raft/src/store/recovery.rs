@@ -46,6 +46,7 @@ pub(crate) fn open_or_replace(
         }
         Err(
             error @ (StoreError::NoSpace { .. }
+            | StoreError::Unwritable { .. }
             | StoreError::Unsupported(_)
             | StoreError::OtherKind { .. }
             | StoreError::InUse { .. }

@@ -105,6 +105,11 @@ impl Watermark {
         })
     }
 
+    /// Opens the file for writing again, without writing. After an error, ext4 refuses this even if its mount flags say `rw`.
+    pub(super) fn check_writable(&self) -> io::Result<()> {
+        File::options().write(true).open(&self.path).map(drop)
+    }
+
     /// Notes that everything up to `head` is on the disk.
     pub(super) fn confirm(&mut self, head: Head) -> io::Result<()> {
         if head != self.confirmed {

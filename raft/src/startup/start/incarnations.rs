@@ -54,7 +54,7 @@ pub(super) async fn lives(
     })
 }
 
-/// What is unsettled about the store that is there, and was perhaps before this start; noted until it is settled. Two that
+/// What is unsettled about the store that is there, and was perhaps before this start. Two that
 /// agree need each other's votes: there it is of no account.
 pub(super) fn doubt(
     plan: &ClusterPlan,
@@ -65,16 +65,11 @@ pub(super) fn doubt(
         .follows
         .filter(|_| local.silence && plan.members.len() > 2)
     else {
-        SuspectedRollback::forget(&store)?;
         return Ok(None);
     };
     let since = local.incarnation;
     let earlier = SuspectedRollback::of(&store)?;
-    let doubt = earlier.unwrap_or(SuspectedRollback { before, since });
-    if earlier.is_none() {
-        doubt.note(&store)?;
-    }
-    Ok(Some(doubt))
+    Ok(Some(earlier.unwrap_or(SuspectedRollback { before, since })))
 }
 
 /// Forgets what was unsettled, as soon as it is not.

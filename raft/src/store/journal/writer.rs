@@ -10,9 +10,9 @@
 //!                                      wait ── shutdown, or no senders ──► fail all jobs
 //! ```
 //!
-//! # Full disk
+//! # Full or unwritable disk
 //!
-//! A write that finds no space changes nothing. It is retried every second, and later writes wait
+//! A write that the disk refuses is retried every second, and later writes wait
 //! behind it. The effects on Raft are:
 //!
 //! - An unsynced entry is not acknowledged. A leader does not count itself, but keeps sending
@@ -26,7 +26,7 @@
 //!   election timeout the others elect a new leader; they hold every committed entry. Transferring
 //!   leadership earlier would need this member's vote and block it sooner.
 //!
-//! In each case the member resumes automatically when space is available.
+//! In each case the member resumes automatically when the disk accepts writes.
 
 use std::io;
 use std::time::Duration;
@@ -71,7 +71,7 @@ pub(super) struct Writer<S> {
     ticks: mpsc::Receiver<()>,
     clock: Clock,
     health: watch::Sender<StorageHealth>,
-    /// Set by the first failure that is not a lack of room, and never cleared: after it nobody knows what
+    /// Set by the first permanent failure, and never cleared: after it nobody knows what
     /// the disk holds.
     broken: Option<String>,
     looked_at: Instant,
@@ -111,6 +111,7 @@ impl<S: KvStore> Writer<S> {
 
     /// Writes until nobody is left who could want it.
     pub(super) async fn run(mut self) {
+        self.await_writable().await;
         self.look();
         loop {
             // Cancel safe: a job or a tick is taken when its branch wins. Ticks come first, because the
@@ -118,6 +119,7 @@ impl<S: KvStore> Writer<S> {
             tokio::select! {
                 biased;
                 Some(()) = self.ticks.recv() => {
+                    self.await_writable().await;
                     self.settle().await;
                     self.ticked();
                 }
@@ -164,7 +166,7 @@ impl<S: KvStore> Writer<S> {
         if !self.unsynced || !self.queue.is_empty() || self.broken.is_some() {
             return;
         }
-        // A disk without room would refuse it, and what a disk refuses ends the store for good.
+        // On a full disk the sync could fail, which would close the engine.
         let room = self.store.headroom();
         if room.is_ok_and(|room| room.free <= room.needed.saturating_mul(2)) {
             return;
@@ -186,7 +188,7 @@ impl<S: KvStore> Writer<S> {
             .iter_mut()
             .flat_map(|job| std::mem::take(&mut job.changes))
             .collect();
-        self.write(&changes).await?;
+        self.retry(|store| store.write(&changes)).await?;
         self.busy = true;
         self.untidy |= changes
             .iter()
@@ -202,7 +204,7 @@ impl<S: KvStore> Writer<S> {
     async fn sync(&mut self) -> Result<(), StoreError> {
         let begun = self.clock.now();
         self.store.before_sync().await;
-        let synced = self.store.sync();
+        let synced = self.retry(S::sync).await;
         self.health.send_if_modified(|health| {
             health.syncs.add(self.clock.now() - begun);
             false
@@ -210,41 +212,67 @@ impl<S: KvStore> Writer<S> {
         synced
     }
 
-    /// Writes as soon as there is room. Fails for any other reason, or when the member shuts down.
-    async fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
-        let full = match self.store.write(changes) {
-            Err(error @ StoreError::NoSpace { .. }) => error,
+    /// Repeats `call` until the disk accepts it. Fails on a permanent error, or when the member shuts down.
+    async fn retry(
+        &mut self,
+        call: impl Fn(&mut S) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let fault = match call(&mut self.store) {
+            Err(error) if is_transient(&error) => error,
             result => return result,
         };
         let since = self.clock.now();
-        self.show_full(since, &full);
-        tracing::error!(
-            event = "storage-full", error = %full,
-            "the control group is waiting for disk space; forwarding continues"
-        );
-        self.tidy();
-        loop {
-            match self.store.write(changes) {
-                Err(error @ StoreError::NoSpace { .. }) => {
+        self.show_full(since, &fault);
+        let is_full = matches!(fault, StoreError::NoSpace { .. });
+        if is_full {
+            tracing::error!(
+                event = "storage-full", error = %fault,
+                "the control group is waiting for disk space; forwarding continues"
+            );
+            self.tidy();
+        } else {
+            tracing::error!(
+                event = "storage-unwritable", error = %fault,
+                "the control group is waiting for a writable disk; forwarding continues"
+            );
+        }
+        let result = loop {
+            match call(&mut self.store) {
+                Err(error) if is_transient(&error) => {
                     self.show_full(since, &error);
                     // A tick that lay there already only makes this try an early one.
                     if self.ticks.recv().await.is_none() || self.queue.is_closed() {
                         return Err(error);
                     }
                 }
-                result => {
-                    self.look();
-                    let waited_s = (self.clock.now() - since).as_secs();
-                    if result.is_ok() {
-                        tracing::info!(
-                            event = "storage-has-room",
-                            waited_s,
-                            "disk space is available again; the control group resumes"
-                        );
-                    }
-                    return result;
-                }
+                result => break result,
             }
+        };
+        self.look();
+        result?;
+        let waited_s = (self.clock.now() - since).as_secs();
+        if is_full {
+            tracing::info!(
+                event = "storage-has-room",
+                waited_s,
+                "disk space is available again; the control group resumes"
+            );
+        } else {
+            tracing::info!(
+                event = "storage-writable",
+                waited_s,
+                "the disk is writable again; the control group resumes"
+            );
+        }
+        Ok(())
+    }
+
+    /// Waits while the disk is unwritable, so that an idle member reports the fault too.
+    async fn await_writable(&mut self) {
+        if self.broken.is_none()
+            && let Err(error) = self.retry(S::check_writable).await
+        {
+            self.broken = Some(describe(&error));
         }
     }
 
@@ -271,6 +299,10 @@ impl<S: KvStore> Writer<S> {
 
     /// Shows how much room there is.
     fn look(&mut self) {
+        self.publish(None);
+    }
+
+    fn publish(&mut self, full: Option<NoRoom>) {
         self.looked_at = self.clock.now();
         let room = self
             .store
@@ -279,7 +311,7 @@ impl<S: KvStore> Writer<S> {
             .ok();
         self.health.send_modify(|health| {
             health.room = room;
-            health.full = None;
+            health.full = full;
         });
     }
 
@@ -293,10 +325,10 @@ impl<S: KvStore> Writer<S> {
 
     /// Shows that `error` holds everything up.
     fn show_full(&mut self, since: Instant, error: &StoreError) {
-        self.look();
         let needed_bytes = match error {
             StoreError::NoSpace { needed_bytes, .. } => *needed_bytes,
             StoreError::Damaged { .. }
+            | StoreError::Unwritable { .. }
             | StoreError::Unsupported(_)
             | StoreError::OtherKind { .. }
             | StoreError::InUse { .. }
@@ -307,8 +339,16 @@ impl<S: KvStore> Writer<S> {
             needed_bytes,
             error: error.to_string(),
         };
-        self.health.send_modify(|health| health.full = Some(full));
+        self.publish(Some(full));
     }
+}
+
+/// Whether the call that failed with `error` may be repeated.
+const fn is_transient(error: &StoreError) -> bool {
+    matches!(
+        error,
+        StoreError::NoSpace { .. } | StoreError::Unwritable { .. }
+    )
 }
 
 /// The error with its causes in one line: it crosses the consensus library as text.

@@ -8,6 +8,7 @@ mod kill;
 mod power_cut;
 mod rebuild;
 mod recovered;
+mod reopening;
 mod shadow;
 mod snapshot_race;
 mod waiting;

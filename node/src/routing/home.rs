@@ -1,0 +1,32 @@
+//! Chooses the directory of FRR's sockets.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+/// Returns `usual`, or a directory in `/run` if only that accepts new files.
+pub(super) fn choose(usual: &Path) -> PathBuf {
+    let Err(error) = probe(usual) else {
+        return usual.to_owned();
+    };
+    let fallback = proto::socket_path::fallback(usual);
+    if probe(&fallback).is_err() {
+        return usual.to_owned();
+    }
+    tracing::warn!(%error, directory = %fallback.display(), "FRR's directory is unwritable; using another one");
+    fallback
+}
+
+/// Creates `directory` and an empty file in it, which needs as much space as a socket.
+fn probe(directory: &Path) -> io::Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o750)
+        .create(directory)?;
+    // FRR's user owns the directory, so a symbolic link in it must not be followed.
+    let file = directory.join("probe");
+    let _usually_absent = fs::remove_file(&file);
+    File::create_new(&file)?;
+    fs::remove_file(file)
+}

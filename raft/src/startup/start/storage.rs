@@ -1,0 +1,126 @@
+//! Performs the writes of a start, or defers them while the disk is full or read-only.
+//!
+//! A member must sync its incarnation before it uses it in either group. If it cannot, it runs the
+//! configuration from a copy of its store, and starts both groups when the writes have succeeded.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use super::control_store;
+use crate::error::{StartError, StoreError};
+use crate::group::ControlGroup;
+use crate::peers::local::Local;
+use crate::plan::{ClusterPlan, StoreKind};
+use crate::startup::assembly::{DeferredStart, is_restorable};
+use crate::store::{
+    DiskStore, KvStore, Recovered, ReopeningStore, SuspectedRollback, is_disk_fault,
+    last_incarnation, make_room, note_incarnation, open_or_replace, probe, read_copy,
+    reserve_space, unwritable,
+};
+
+/// The location and settings of the control group's store.
+pub(super) struct Storage {
+    data_dir: PathBuf,
+    path: PathBuf,
+    kind: StoreKind,
+    is_restorable: bool,
+}
+
+impl Storage {
+    pub(super) fn of(plan: &ClusterPlan) -> Self {
+        Self {
+            data_dir: plan.data_dir.clone(),
+            path: control_store(plan),
+            kind: plan.store,
+            is_restorable: is_restorable(plan),
+        }
+    }
+
+    /// Returns the store and its content, or only the content if the disk is unwritable.
+    pub(super) fn load(
+        &self,
+        local: &Local,
+    ) -> Result<(Option<DiskStore>, Recovered<ControlGroup>), StartError> {
+        let fault = match self.open(local) {
+            Ok((store, recovered)) => return Ok((Some(store), recovered)),
+            Err(error) if is_disk_fault(&error) && self.path.is_dir() => error,
+            Err(error) => return Err(error),
+        };
+        match read_copy(&self.path, self.kind) {
+            Ok(recovered) => Ok((None, recovered)),
+            Err(error) => {
+                let error: &(dyn std::error::Error + 'static) = &error;
+                tracing::error!(
+                    error,
+                    "the disk is unwritable, and a copy of the store cannot be read"
+                );
+                Err(fault)
+            }
+        }
+    }
+
+    /// Opens the store and records this incarnation. A damaged store is quarantined if another node can restore it.
+    fn open(&self, local: &Local) -> Result<(DiskStore, Recovered<ControlGroup>), StartError> {
+        let (path, begins) = (&self.path, local.incarnation);
+        let unusable = |source| StartError::DataDir {
+            path: self.data_dir.clone(),
+            source,
+        };
+        make_room(&self.data_dir)?;
+        probe(path)?;
+        local
+            .doubt
+            .map_or_else(|| SuspectedRollback::forget(path), |doubt| doubt.note(path))
+            .map_err(unusable)?;
+        let (mut store, mut recovered) =
+            open_or_replace(path, self.kind, begins, !self.is_restorable)?;
+        // In this order: see `store::incarnation`.
+        note_incarnation(path, begins)
+            .and_then(|()| note_incarnation(&self.data_dir, begins))
+            .map_err(unusable)?;
+        *local.latest_lineage.lock() = store.latest_lineage();
+        local.prepare_vote(&mut recovered, &mut store)?;
+        reserve_space(&self.data_dir);
+        Ok((store, recovered))
+    }
+
+    /// Builds the storage loop's store from the result of [`Storage::load`].
+    pub(super) fn into_store(
+        self,
+        opened: Option<DiskStore>,
+        local: Arc<Local>,
+    ) -> (ReopeningStore, Option<DeferredStart>) {
+        let (path, kind) = (self.path.clone(), self.kind);
+        if let Some(store) = opened {
+            return (ReopeningStore::new(path, kind, store), None);
+        }
+        let (sender, deferred) = oneshot::channel();
+        let mut sender = Some(sender);
+        let checked = last_incarnation(&path).ok().flatten();
+        let open = move || {
+            // The rollback checks of this start apply only to the store that it found.
+            let found =
+                last_incarnation(&self.path).map_err(|error| unwritable(&self.path, &error))?;
+            if found != checked && found != Some(local.incarnation) {
+                let replaced = io::Error::other(
+                    "it is missing or was replaced; mount it again, or restart this member",
+                );
+                return Err(unwritable(&self.path, &replaced));
+            }
+            let (store, recovered) = self.open(&local).map_err(|error| {
+                if let StartError::Store(full @ StoreError::NoSpace { .. }) = error {
+                    return full;
+                }
+                unwritable(&self.path, &error)
+            })?;
+            if let Some(sender) = sender.take() {
+                let _shutting_down = sender.send(recovered);
+            }
+            Ok(store)
+        };
+        (ReopeningStore::deferred(path, kind, open), Some(deferred))
+    }
+}
