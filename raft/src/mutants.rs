@@ -25,8 +25,6 @@ pub enum Mutant {
     UnknownAsFailed,
     /// The witness is sent what is agreed on.
     ToldWitness,
-    /// A leader that comes back goes on in its term, without what it had not yet on its disk.
-    LeaderRestored,
     /// The witness hears of an entry at once, whoever else has it.
     WitnessToldFirst,
     /// What was answered for is forgotten before it was applied here.

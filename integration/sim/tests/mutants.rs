@@ -127,12 +127,6 @@ fn content_that_is_sent_to_the_witness_is_caught() {
 
 #[test]
 #[ignore = "full tier"]
-fn a_leader_that_goes_on_in_its_term_after_a_restart_is_caught() {
-    caught(Mutant::LeaderRestored);
-}
-
-#[test]
-#[ignore = "full tier"]
 fn an_answered_batch_that_is_forgotten_is_caught() {
     caught_by((Topology::PairWitness, 262), Mutant::AnsweredForgotten);
 }

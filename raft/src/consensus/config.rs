@@ -12,10 +12,6 @@ use crate::plan::GroupTiming;
 pub(crate) fn config_of(group: GroupName, local: &Local) -> Result<Config, ConfigError> {
     let timing = local.timing.of(group);
     let log = local.limits.log;
-    #[cfg(not(feature = "mutants"))]
-    let restore = false;
-    #[cfg(feature = "mutants")]
-    let restore = crate::mutants::is(crate::mutants::Mutant::LeaderRestored);
     let GroupTiming {
         heartbeat,
         election_min,
@@ -28,11 +24,10 @@ pub(crate) fn config_of(group: GroupName, local: &Local) -> Result<Config, Confi
         election_timeout_max: millis(election_max),
         heartbeat_min_interval: Some(0),
         enable_pre_vote: Some(true),
-        // A leader that comes back may have lost entries that it had sent already: going on in the same
-        // term, it would put others in their place. It has to be elected again.
-        enable_leader_restore: Some(restore),
+        // A restarted leader would campaign at once, without a pre-vote.
+        enable_leader_restore: Some(false),
         max_payload_entries: in_message(group),
-        api_batch_capacity: 4_096,
+        api_batch_capacity: Some(4_096),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(log),
         // For members that are only a little late.
         max_in_snapshot_log_to_keep: log / 4,
@@ -43,7 +38,7 @@ pub(crate) fn config_of(group: GroupName, local: &Local) -> Result<Config, Confi
         // A store that was put back and cannot be told from the newest one (see `store::recovery`) lacks entries
         // that it had acknowledged. They are sent again; else its leader would stop, or leave it out for good.
         allow_log_reversion: Some(true),
-        backoff: "20ms 40ms ...200ms".to_owned(),
+        backoff: Some("20ms 40ms ...200ms".to_owned()),
         ..Config::default()
     }
     .validate()

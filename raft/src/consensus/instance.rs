@@ -15,7 +15,7 @@ use super::commit_stall::CommitStall;
 use super::config::config_of;
 use super::log_conflict::LogConflict;
 use crate::group::{Group, LogId, MemberId, StoredMembership, Vote, voters_for_good};
-use crate::network::Clients;
+use crate::network::{Clients, Leadership, Network};
 use crate::peers::local::Local;
 use crate::store::{Consensus, LogStore, Machine};
 
@@ -73,10 +73,16 @@ impl<G: Group> Running<G> {
         let local = Arc::clone(&clients.local);
         let (id, generation, turn) = (clients.id, clients.generation, clients.turn.clone());
         let config = config_of(G::NAME, &local).map_err(|error| error.to_string())?;
+        let leadership = Leadership::<G>::default();
+        let network = Network {
+            clients,
+            leadership: leadership.clone(),
+        };
         let raft =
-            openraft::Raft::new(id.to_u64(), Arc::new(config), clients, log.clone(), machine)
+            openraft::Raft::new(id.to_u64(), Arc::new(config), network, log.clone(), machine)
                 .await
                 .map_err(|error| error.to_string())?;
+        leadership.follow(&raft);
         turn.follow(&raft, id.to_u64());
         raft.runtime_config().elect(!local.is_witness());
         Ok(Self {

@@ -221,7 +221,11 @@ fn member_of<G: Group>(member: &Member, local: &Local, known: &Known<G>) -> Memb
     let mut of_member = voters.into_iter().filter(of_node);
     // While a returned member is taken in, its earlier life may still be in the list.
     let voter = of_member.find(|id| !known.is_outlived(*id, local));
-    let learner = known.membership.membership().learner_ids().find(of_node);
+    let learner = known
+        .membership
+        .membership()
+        .non_write_voter_ids()
+        .find(of_node);
     let id = voter.or(learner);
     MemberStatus {
         id: member.id,

@@ -115,7 +115,7 @@ async fn make_learner<G: Group>(running: &Running<G>, newcomer: MemberId) -> Opt
     let newest = running.newest_membership();
     let members = newest.membership();
     let of_its_node = |id: &u64| MemberId::from_u64(*id).is_some_and(|it| it.node == newcomer.node);
-    let others = members.learner_ids().filter(|other| *other != id);
+    let others = members.non_write_voter_ids().filter(|other| *other != id);
     let left_behind: BTreeSet<u64> = others.filter(of_its_node).collect();
     if members.get_node(&id).is_some() && left_behind.is_empty() {
         let metrics = running.raft.metrics();

@@ -365,9 +365,13 @@ impl<G: Group> RaftTypeConfig for Types<G> {
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<G::Command, u64, ()>;
-    type Entry =
-        openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, ()>;
+    type Payload = openraft::EntryPayload<G::Command, Membership>;
+    type Entry = openraft::impls::Entry<
+        <Self::LeaderId as openraft::vote::RaftLeaderId>::Committed,
+        Self::Payload,
+    >;
     type AsyncRuntime = crate::group::async_runtime::Runtime;
     type Responder<T>
         = openraft::impls::OneshotResponder<Self, T>
@@ -380,6 +384,7 @@ impl<G: Group> RaftTypeConfig for Types<G> {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
+pub(crate) type Membership = openraft::Membership<u64, ()>;
 pub(crate) type LogId<G> = LogIdOf<Types<G>>;
 pub(crate) type Vote<G> = VoteOf<Types<G>>;
 pub(crate) type Entry<G> = openraft::alias::EntryOf<Types<G>>;

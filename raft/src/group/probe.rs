@@ -47,7 +47,7 @@ pub trait Probe: fmt::Debug + Send + Sync + 'static {
     fn applied(&self, place: Place, content: Content, state: View<'_>);
 }
 
-type Payload<G> = EntryPayload<<G as Group>::Command, u64, ()>;
+type Payload<G> = EntryPayload<<G as Group>::Command, super::Membership>;
 
 /// A probe at one instance of a group.
 #[derive(Clone, Debug)]

@@ -119,7 +119,10 @@ async fn take_out<G: Group>(local: &Local, seat: &InstanceSlot<G>, node: NodeId)
     let newest = running.newest_membership();
     let membership = newest.membership();
     let has_vote = membership.voter_ids().any(|id| is_of_node(&id));
-    let learners: BTreeSet<u64> = membership.learner_ids().filter(is_of_node).collect();
+    let learners: BTreeSet<u64> = membership
+        .non_write_voter_ids()
+        .filter(is_of_node)
+        .collect();
     if !has_vote && learners.is_empty() {
         let agreed = running.committed_membership();
         let is_out = !agreed.membership().voter_ids().any(|id| is_of_node(&id));

@@ -1,7 +1,7 @@
 //! Prepares entries for one member: delays and strips them for a witness, and decodes the replies.
 
 use futures::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::{EntryPayload, OptionalSend};
 use proto::raft::{Kind, Request};
 
@@ -103,14 +103,14 @@ impl Client {
         &self,
         sent: &Sent<G>,
         reply: &proto::raft::Reply,
-    ) -> Result<StreamAppendResult<Types<G>>, Failure> {
+    ) -> Result<AppendResult<Types<G>>, Failure> {
         let answer = decode(checksum::open(reply)?);
         let answer = sent.streamed(answer.map_err(|error| Failure::Broken(error.to_string()))?)?;
         if let Ok(matching) = &answer {
             self.acknowledged();
             self.holds::<G>(*matching);
         }
-        Ok(answer)
+        Ok(answer.map_err(Into::into))
     }
 }
 

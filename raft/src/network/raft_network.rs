@@ -11,8 +11,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
@@ -23,9 +23,11 @@ use serde::de::DeserializeOwned;
 use super::client::{Client, Clients};
 use super::entries::{strip, witness_last};
 use super::heartbeat_stream::{HeartbeatStream, open};
+use super::leadership::Leadership;
 use super::log_gap::watched;
 use super::snapshot::{SnapshotTransfer, deliver};
-use crate::group::{Group, GroupName, Types, Vote};
+use crate::group::{Group, GroupName, Membership, Types, Vote};
+use crate::protocol::messages;
 use crate::protocol::transport::{Failure, Lane};
 use crate::protocol::validate_response::{Sent, validate_response};
 
@@ -35,33 +37,39 @@ const REST: Duration = Duration::from_millis(20);
 
 type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
 
-impl<G: Group> RaftNetworkFactory<Types<G>> for Clients {
+/// Creates the clients of one instance for openraft.
+pub(crate) struct Network<G: Group> {
+    pub(crate) clients: Clients,
+    pub(crate) leadership: Leadership<G>,
+}
+
+impl<G: Group> RaftNetworkFactory<Types<G>> for Network<G> {
     type Network = GroupClient<G>;
 
     async fn new_client(&mut self, target: u64, _node: &()) -> GroupClient<G> {
-        GroupClient::new(self.client::<G>(target, Lane::Bulk))
+        GroupClient::new(self, target, Lane::Bulk)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &()) -> GroupClient<G> {
-        GroupClient::new(self.client::<G>(target, Lane::Urgent))
+        GroupClient::new(self, target, Lane::Urgent)
     }
 }
 
 /// Sends the requests of group `G` to one member.
-pub(crate) struct GroupClient<G> {
+pub(crate) struct GroupClient<G: Group> {
     client: Client,
     /// The stream of earlier heartbeats; locked by nobody, since the library wants to share what it does
     /// not use at a time.
     line: Mutex<Option<HeartbeatStream>>,
-    group: std::marker::PhantomData<G>,
+    leadership: Leadership<G>,
 }
 
 impl<G: Group> GroupClient<G> {
-    const fn new(client: Client) -> Self {
+    fn new(network: &Network<G>, target: u64, lane: Lane) -> Self {
         Self {
-            client,
+            client: network.clients.client::<G>(target, lane),
             line: Mutex::new(None),
-            group: std::marker::PhantomData,
+            leadership: network.leadership.clone(),
         }
     }
 
@@ -82,13 +90,11 @@ impl<G: Group> GroupClient<G> {
             | Kind::Join
             | Kind::Yield => Lane::Urgent,
         };
-        self.client
-            .call(kind, lane, question, option.soft_ttl())
-            .await
-            .map_err(|failure| {
-                self.client.missed(&failure);
-                unreachable::<G>(&failure).into()
-            })
+        let call = self.client.call(kind, lane, question, option.soft_ttl());
+        within(option.hard_ttl(), call).await.map_err(|failure| {
+            self.client.missed(&failure);
+            unreachable::<G>(&failure).into()
+        })
     }
 }
 
@@ -99,6 +105,7 @@ impl<G: Group> GroupClient<G> {
         question: VoteRequest<Types<G>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<G>>, RPCError<Types<G>>> {
+        let question = messages::VoteRequest::of(&question);
         let mut answer: VoteResponse<Types<G>> = self.rpc(kind, &question, option).await?;
         validate_response::<G>(&mut answer.vote, &question.vote)
             .map_err(|failure| unreachable::<G>(&failure))?;
@@ -113,6 +120,15 @@ impl<G: Group> GroupClient<G> {
     }
 }
 
+/// Limits a whole call, including its connection set-up. openraft cancels no request itself.
+async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let late = |_| Err(Failure::Late(format!("no answer within {limit:?}")));
+    tokio::time::timeout(limit, call).await.unwrap_or_else(late)
+}
+
 pub(super) fn unreachable<G: Group>(failure: &Failure) -> Unreachable<Types<G>> {
     Unreachable::from_string(failure)
 }
@@ -123,15 +139,14 @@ fn not_appended<G: Group>(client: &Client, failure: &Failure) -> RPCError<Types<
 }
 
 /// What came back for requests with entries.
-pub(super) type Results<'s, G> =
-    BoxStream<'s, Result<StreamAppendResult<Types<G>>, RPCError<Types<G>>>>;
+pub(super) type Results<'s, G> = BoxStream<'s, Result<AppendResult<Types<G>>, RPCError<Types<G>>>>;
 
 impl<G: Group> GroupClient<G> {
     /// One heartbeat, on the stream of the ones before.
     async fn heartbeat<'s>(
         &mut self,
         mut input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + Unpin,
-        patience: Duration,
+        option: RPCOption,
     ) -> Result<Results<'s, G>, RPCError<Types<G>>> {
         let Some(rpc) = input.next().await else {
             return Ok(futures::stream::empty().boxed());
@@ -139,7 +154,8 @@ impl<G: Group> GroupClient<G> {
         let line = self.line.get_mut().take();
         let client = &self.client;
         let (sent, request) = client.entries::<G>(rpc);
-        let asked = HeartbeatStream::ask(line, client, request, patience).await;
+        let asked = HeartbeatStream::ask(line, client, request, option.soft_ttl());
+        let asked = within(option.hard_ttl(), asked).await;
         let answered = asked.and_then(|(line, reply)| Ok((line, client.answer(&sent, &reply)?)));
         let (line, result) = answered.map_err(|failure| not_appended::<G>(client, &failure))?;
         *self.line.get_mut() = Some(line);
@@ -194,7 +210,7 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         &mut self,
         mut rpc: AppendEntriesRequest<Types<G>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<G>>, RPCError<Types<G>>> {
+    ) -> Result<AppendResult<Types<G>>, RPCError<Types<G>>> {
         if self.client.strip {
             self.client.turn(&rpc).await;
             strip::<G>(&mut rpc);
@@ -205,11 +221,11 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         let answer = sent
             .answered(answer)
             .map_err(|failure| unreachable::<G>(&failure))?;
-        if answer.is_success() {
+        if answer.is_ok() {
             self.client.acknowledged();
             self.client.holds::<G>(last);
         }
-        Ok(answer)
+        Ok(answer.map_err(Into::into))
     }
 
     /// Entries flow without waiting for answers, where the transport can do that.
@@ -226,19 +242,20 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
             Lane::Bulk => false,
         };
         let streams = self.client.peers.streaming().is_some();
+        let ended = self.leadership.clone().ended(self.client.header.target);
         match (streams, heartbeat) {
-            (true, true) => Box::pin(self.heartbeat(input, option.soft_ttl())),
+            (true, true) => Box::pin(self.heartbeat(input, option)),
             (true, false) => {
                 let (input, gap) = watched::<G>(input);
                 let entries = self.entries(input, option.soft_ttl());
-                Box::pin(async { Ok(gap.ends(entries.await?)) })
+                Box::pin(async { Ok(gap.ends::<G>(entries.await?).take_until(ended).boxed()) })
             }
             (false, true) => openraft::network::stream_append_sequential(self, input, option),
             (false, false) => {
                 let (input, gap) = watched::<G>(input);
                 let input = witness_last::<G>(self.client.clone(), input);
                 let entries = openraft::network::stream_append_sequential(self, input, option);
-                Box::pin(async { Ok(gap.ends(entries.await?)) })
+                Box::pin(async { Ok(gap.ends::<G>(entries.await?).take_until(ended).boxed()) })
             }
         }
     }
@@ -262,7 +279,7 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
     async fn full_snapshot(
         &mut self,
         vote: Vote<G>,
-        mut snapshot: Snapshot<CommittedLeader<G>, u64, (), G::State>,
+        mut snapshot: Snapshot<CommittedLeader<G>, Membership, G::State>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types<G>>, StreamingError<Types<G>>> {

@@ -1,8 +1,8 @@
 //! Lends a request stream to the transport, and takes it back when the call ends.
 //!
-//! hyper polls a request body in its own task, which can outlive a cancelled call. All of openraft's
-//! streams to one member share a cursor and a lock, so an abandoned stream would take entries from
-//! its successor or block it.
+//! hyper polls a request body in its own task, which can outlive a cancelled call. An abandoned
+//! stream would keep reading the log and sending entries beside its successor, and its replies
+//! would be lost.
 
 use std::sync::Arc;
 use std::task::Poll;

@@ -23,7 +23,7 @@ use raft_state::Versioned;
 
 use super::client::Client;
 use crate::group::async_runtime::aside;
-use crate::group::{Group, Types, Vote};
+use crate::group::{Group, Membership, Types, Vote};
 use crate::protocol::checksum;
 use crate::protocol::transport::Failure;
 use crate::store::{decode, encode};
@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
-type SnapshotOf<G> = Snapshot<CommittedLeader<G>, u64, (), <G as Group>::State>;
+type SnapshotOf<G> = Snapshot<CommittedLeader<G>, Membership, <G as Group>::State>;
 
 /// An encoded snapshot that is being sent.
 #[derive(Clone, Debug)]

@@ -7,11 +7,12 @@
 use std::collections::BTreeSet;
 
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
-use openraft::{EntryPayload, Membership, RaftState};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
+use openraft::{EntryPayload, RaftState};
 
+use super::messages::VoteRequest;
 use super::transport::Failure;
-use crate::group::{Group, LogId, MemberId, SnapshotMeta, Types, Vote};
+use crate::group::{Group, LogId, MemberId, Membership, SnapshotMeta, Types, Vote};
 use crate::plan::MemberKind;
 
 /// Terms that a member may be ahead of this one: twenty years of elections, one every 150 ms.
@@ -131,7 +132,7 @@ impl RpcValidator {
 
     fn content<G: Group>(
         &self,
-        payload: &EntryPayload<G::Command, u64, ()>,
+        payload: &EntryPayload<G::Command, Membership>,
     ) -> Result<(), InvalidRpc> {
         match (payload, self.listener_is) {
             (EntryPayload::Blank, _) | (EntryPayload::Normal(_), MemberKind::Witness) => Ok(()),
@@ -149,7 +150,7 @@ impl RpcValidator {
     pub(crate) fn candidacy<G: Group>(
         &self,
         state: &RaftState<Types<G>>,
-        question: &VoteRequest<Types<G>>,
+        question: &VoteRequest,
     ) -> Result<(), InvalidRpc> {
         self.vote::<G>(&question.vote, state.vote_ref(), false)?;
         match question.last_log_id {
@@ -273,7 +274,7 @@ const fn in_reach(index: u64) -> Result<(), InvalidRpc> {
 }
 
 /// Whether there is a quorum, of lives that members can have.
-fn whole(membership: &Membership<u64, ()>) -> Result<(), InvalidRpc> {
+fn whole(membership: &Membership) -> Result<(), InvalidRpc> {
     let configs = membership.get_joint_config();
     let known = |voter: &u64| membership.get_node(voter).is_some();
     // Two while one set of voters takes the place of another.

@@ -1,10 +1,9 @@
 //! Rejects Raft responses that no correct member can give to the request.
 
 use openraft::entry::RaftEntry;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 
+use super::messages::AppendReply;
 use super::transport::Failure;
 use super::validate_request::within_reach;
 use crate::group::{Group, LogId, Types, Vote};
@@ -45,19 +44,16 @@ impl<G: Group> Sent<G> {
     /// An answer to it alone.
     pub(crate) fn answered(
         &self,
-        mut answer: AppendEntriesResponse<Types<G>>,
-    ) -> Result<AppendEntriesResponse<Types<G>>, Failure> {
-        let fits = match &mut answer {
-            AppendEntriesResponse::Success => true,
-            AppendEntriesResponse::Conflict => self.previous.is_some(),
-            // Members take all of a request or nothing.
-            AppendEntriesResponse::PartialSuccess(_) => false,
-            AppendEntriesResponse::HigherVote(higher) => {
-                validate_response::<G>(higher, &self.vote)?;
-                true
-            }
-        };
-        fits.then_some(answer).ok_or_else(misfit)
+        answer: AppendReply,
+    ) -> Result<StreamAppendResult<Types<G>>, Failure> {
+        self.streamed(match answer {
+            AppendReply::Success => Ok(self.last),
+            AppendReply::Conflict => Err(StreamAppendError::Conflict(
+                self.previous.ok_or_else(misfit)?,
+            )),
+            AppendReply::PartialSuccess(_) => return Err(misfit()),
+            AppendReply::HigherVote(higher) => Err(StreamAppendError::HigherVote(higher)),
+        })
     }
 }
 
@@ -159,12 +155,12 @@ mod tests {
             assert!(asked.streamed(absurd).is_err());
         }
         // The library would look for the place of a conflict before the first entry, and find none.
-        let conflict = AppendEntriesResponse::Conflict;
-        assert!(asked.answered(conflict.clone()).is_ok());
+        let conflict = AppendReply::Conflict;
+        assert!(asked.answered(conflict).is_ok());
         assert!(sent(None).answered(conflict).is_err());
         assert!(
             asked
-                .answered(AppendEntriesResponse::PartialSuccess(Some(at(99))))
+                .answered(AppendReply::PartialSuccess(Some(at(99))))
                 .is_err()
         );
     }

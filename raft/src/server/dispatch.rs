@@ -23,16 +23,12 @@ use std::task::Poll;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::RaftState;
-use openraft::entry::RaftEntry;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, StreamAppendResult};
 use openraft::storage::Snapshot;
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::consensus::instance::Running;
-use crate::group::{Group, GroupName, LogId, Types, Vote};
+use crate::group::{Group, GroupName, LogId, Membership, Types, Vote};
 use crate::protocol::codec::ended;
 use crate::protocol::transport::Failure;
 use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
@@ -41,7 +37,7 @@ use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 pub(super) type Answering<G> = BoxFuture<'static, Result<StreamAppendResult<Types<G>>, Failure>>;
 
 type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
-type SnapshotOf<G> = Snapshot<CommittedLeader<G>, u64, (), <G as Group>::State>;
+type SnapshotOf<G> = Snapshot<CommittedLeader<G>, Membership, <G as Group>::State>;
 
 /// Serializes leader messages, per group.
 #[derive(Debug, Default)]
@@ -75,25 +71,14 @@ impl DispatchLocks {
             introduced = Some(introduce(running, vote, agreed).await);
             question = validated(running, Some(vote), question, check).await?;
         }
-        let previous = question.prev_log_id;
-        let last = question.entries.last().map(RaftEntry::log_id);
-        let last = last.or(previous);
         let raft = running.raft.clone();
         let answering = begun(async move { raft.append_entries(question).await }).await;
         Ok(async move {
             if let Some(introduced) = introduced {
                 introduced.await;
             }
-            match answering.await.map_err(ended)? {
-                AppendEntriesResponse::Success => Ok(Ok(last)),
-                AppendEntriesResponse::PartialSuccess(matching) => Ok(Ok(matching)),
-                AppendEntriesResponse::HigherVote(vote) => {
-                    Ok(Err(StreamAppendError::HigherVote(vote)))
-                }
-                AppendEntriesResponse::Conflict => previous
-                    .map(|previous| Err(StreamAppendError::Conflict(previous)))
-                    .ok_or_else(|| ended("a conflict before the first entry")),
-            }
+            // The wire format has no field for a conflict hint.
+            Ok(answering.await.map_err(ended)?.map_err(Into::into))
         }
         .boxed())
     }
@@ -132,9 +117,9 @@ impl DispatchLocks {
             drop(turn);
             let answer = answering.await.map_err(ended)?;
             return Ok(SnapshotResponse::new(match answer {
-                AppendEntriesResponse::HigherVote(higher) => higher,
-                AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => vote,
-                AppendEntriesResponse::Conflict => return Err(ended("an entry that was there")),
+                Ok(_) => vote,
+                Err(AppendError::HigherVote(higher)) => higher,
+                Err(AppendError::Conflict { .. }) => return Err(ended("an entry that was there")),
             }));
         }
         let mut installing =

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use openraft::storage::Snapshot;
 use proto::raft::{Header, Kind, Reply, Request as Message, SnapshotChunk};
 use raft_state::Versioned;
@@ -24,6 +24,7 @@ use crate::group::{Group, GroupName, MemberId, Types};
 use crate::peers::traces;
 use crate::protocol::checksum;
 use crate::protocol::codec::{bad, ended, entries, question, reply, wrong};
+use crate::protocol::messages::{AppendReply, VoteRequest};
 use crate::protocol::snapshot_buffer::Announced;
 use crate::protocol::transport::{Failure, Replies};
 use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
@@ -79,15 +80,10 @@ impl Server {
             Kind::Append => {
                 let entries = entries::<G>(message)?;
                 let answering = self.hand_over(seat, &running, ears, entries).await?;
-                let answer = AppendEntriesResponse::from(answering.await?);
-                match &answer {
-                    // Somebody who led once; no sign of life of the one who leads now.
-                    AppendEntriesResponse::HigherVote(_) => {}
-                    AppendEntriesResponse::Success
-                    | AppendEntriesResponse::PartialSuccess(_)
-                    | AppendEntriesResponse::Conflict => {
-                        seat.heard_leader(self.local.clock.now());
-                    }
+                let answer = AppendReply::of::<G>(&answering.await?);
+                // A deposed leader is no sign of the current one.
+                if !matches!(answer, AppendReply::HigherVote(_)) {
+                    seat.heard_leader(self.local.clock.now());
                 }
                 reply(&answer)
             }
@@ -129,11 +125,12 @@ impl Server {
                 "this member has not yet verified that its store is current",
             ));
         }
-        let question = question(&message.payload)?;
-        let validated = validated(running, None, question, move |state, question| {
-            ears.candidacy::<G>(state, question)
+        let request: VoteRequest = question(&message.payload)?;
+        let validated = running.raft.with_raft_state(move |state| {
+            ears.candidacy::<G>(state, &request)
+                .map(|()| request.received::<G>(*state.vote_ref()))
         });
-        let question = validated.await?;
+        let question = validated.await.map_err(ended)??;
         let answer = if message.kind() == Kind::Vote {
             running.raft.vote(question).await
         } else {

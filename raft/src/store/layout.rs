@@ -17,7 +17,7 @@ use crate::group::{ControlGroup, Group};
 // Both groups use the same types for these.
 type RaftLogId = group::LogId<ControlGroup>;
 type RaftVote = group::Vote<ControlGroup>;
-type RaftMembership = openraft::Membership<u64, ()>;
+type RaftMembership = group::Membership;
 
 #[derive(Deserialize, Serialize)]
 pub(super) struct LogId {

@@ -15,7 +15,7 @@ use super::journal::Journal;
 use super::keyspace::{Change, Key};
 use super::log::{StoredSnapshot, encode_snapshot};
 use crate::group::probe::GroupProbe;
-use crate::group::{Group, LogId, SnapshotMeta, StoredMembership, Types};
+use crate::group::{Group, LogId, Membership, SnapshotMeta, StoredMembership, Types};
 
 /// Hears of every change, in order, on the consensus's own thread: it must not wait.
 pub(crate) trait Observer<G: Group>: Send + Sync + 'static {
@@ -165,7 +165,7 @@ impl<G: Group> Machine<G> {
     fn apply_payload(
         &mut self,
         log_id: LogId<G>,
-        payload: EntryPayload<G::Command, u64, ()>,
+        payload: EntryPayload<G::Command, Membership>,
     ) -> G::Outcome {
         self.last = Some(log_id);
         let index = log_id.index();
@@ -245,7 +245,7 @@ impl<G: Group> RaftStateMachine<Types<G>> for Machine<G> {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<Snapshot<CommittedLeader<G>, u64, (), G::State>>, io::Error> {
+    ) -> Result<Option<Snapshot<CommittedLeader<G>, Membership, G::State>>, io::Error> {
         if self.journal.is_none() {
             // What is in memory only is at hand anyway, newer than any snapshot that was kept; and a
             // kept one would be a second copy of all that changes after it.
@@ -287,7 +287,7 @@ impl<G: Group> RaftSnapshotBuilder<Types<G>> for Builder<G> {
 
     async fn build_snapshot(
         &mut self,
-    ) -> Result<Snapshot<CommittedLeader<G>, u64, (), G::State>, io::Error> {
+    ) -> Result<Snapshot<CommittedLeader<G>, Membership, G::State>, io::Error> {
         self.snapshot
             .advance(&self.journal, &self.meta, &self.state)
             .await?;

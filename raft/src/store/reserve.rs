@@ -5,7 +5,7 @@
 //! and recreated, as large as the disk allows, once the store is open.
 //!
 //! A running member never uses the reserve; its writes wait. If another program takes the released
-//! space, startup fails and reports the shortfall.
+//! space, the member starts as on a read-only disk.
 
 use std::fs::{self, File};
 use std::io;
@@ -62,14 +62,14 @@ fn make_room_for(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Puts by what the disk allows. A member does without if it must: only its start on a full disk is refused.
+/// Puts by what the disk allows. A member does without if it must: after a start on a full disk it then joins no group.
 pub(crate) fn reserve_space(data_dir: &Path) {
     let path = data_dir.join(FILE);
     if let Err(error) = fill_up(data_dir, &path) {
         tracing::warn!(
             path = %path.display(),
             %error,
-            "cannot reserve disk space: this member would not start on a full disk"
+            "cannot reserve disk space: after a start on a full disk, this member would not replicate"
         );
     }
 }

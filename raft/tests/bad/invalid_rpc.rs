@@ -342,11 +342,14 @@ impl Honest {
                 let configs = match which {
                     0 => vec![],
                     1 => vec![nobody],
-                    // A voter of whom nothing else is known.
-                    2 => vec![voters],
+                    // openraft does not decode a voter that is missing from the members.
+                    2 => {
+                        self.propose(vec![voters], &[]);
+                        return (Speaker::Leads, "Deserialization");
+                    }
                     _ => vec![voters.clone(), voters.clone(), voters],
                 };
-                self.propose(configs, &[]);
+                self.propose(configs, &[1 << 32 | 1]);
                 (Speaker::Leads, "no valid quorum")
             }
             RpcDefect::InvalidMemberId(life) => {

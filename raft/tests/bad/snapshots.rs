@@ -162,7 +162,7 @@ impl RpcFixture {
                 wrong(&|d| d.membership.configs[0].clear()),
                 "no valid quorum",
             ),
-            (wrong(&|d| d.membership.nodes.clear()), "no valid quorum"),
+            (wrong(&|d| d.membership.nodes.clear()), "Deserialization"),
             (
                 wrong(&|d| d.membership.nodes.extend([(u64::MAX, ())])),
                 "invalid member ID",

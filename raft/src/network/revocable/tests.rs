@@ -16,8 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use types::NodeId;
 
 use crate::group::{MemberId, MemoryGroup, Types, Vote};
-use crate::network::raft_network::GroupClient;
-use crate::network::{Clients, WitnessOrder};
+use crate::network::{Clients, Leadership, Network, WitnessOrder};
 use crate::peers::local::tests::pair_with_witness;
 use crate::protocol::transport::{Failure, Lane, Replies, Streaming, Transport};
 
@@ -92,20 +91,34 @@ impl Streaming for Retaining {
     }
 }
 
-async fn client(transport: Arc<Retaining>) -> GroupClient<MemoryGroup> {
-    let member = |node| MemberId {
+const fn member(node: u8) -> MemberId {
+    MemberId {
         node: NodeId(node),
         incarnation: Incarnation(1),
-    };
-    let mut clients = Clients {
+    }
+}
+
+fn request() -> AppendEntriesRequest<Types<MemoryGroup>> {
+    AppendEntriesRequest {
+        vote: Vote::<MemoryGroup>::new_committed(1, 1),
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: None,
+    }
+}
+
+fn network(transport: Arc<Retaining>) -> Network<MemoryGroup> {
+    let clients = Clients {
         local: Arc::new(pair_with_witness(NodeId(1))),
         peers: transport,
         id: member(1),
         generation: 1,
         turn: WitnessOrder::new(None),
     };
-    RaftNetworkFactory::<Types<MemoryGroup>>::new_client(&mut clients, member(2).to_u64(), &())
-        .await
+    Network {
+        clients,
+        leadership: Leadership::default(),
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,16 +128,12 @@ async fn an_abandoned_stream_takes_no_more_entries() {
             opening,
             requests: Mutex::default(),
         });
-        let mut client = client(Arc::clone(&transport)).await;
+        let mut client = network(Arc::clone(&transport))
+            .new_client(member(2).to_u64(), &())
+            .await;
         let (log, input) = mpsc::channel(2);
         for _ in 0..2 {
-            let request = AppendEntriesRequest::<Types<MemoryGroup>> {
-                vote: Vote::<MemoryGroup>::new_committed(1, 1),
-                prev_log_id: None,
-                entries: Vec::new(),
-                leader_commit: None,
-            };
-            log.try_send(request).unwrap();
+            log.try_send(request()).unwrap();
         }
 
         let call = client.stream_append(ReceiverStream::new(input), RPCOption::new(TIMEOUT));
@@ -138,4 +147,18 @@ async fn an_abandoned_stream_takes_no_more_entries() {
         assert!(log.is_closed(), "{opening:?}: the input was not dropped");
         assert_eq!(retained.next().await, None, "{opening:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unanswered_heartbeat_fails_at_its_deadline() {
+    let transport = Arc::new(Retaining {
+        opening: Opening::Succeeds,
+        requests: Mutex::default(),
+    });
+    let mut client = network(transport)
+        .new_heartbeat_client(member(2).to_u64(), &())
+        .await;
+    let call = client.stream_append(stream::iter([request()]), RPCOption::new(TIMEOUT));
+    let result = tokio::time::timeout(TIMEOUT * 2, call).await.unwrap();
+    assert!(result.is_err());
 }

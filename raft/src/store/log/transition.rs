@@ -18,11 +18,10 @@ use super::{
     encode, encode_snapshot,
 };
 use crate::error::StoreError;
-use crate::group::{ControlGroup, MemberId, StoredMembership, Vote};
+use crate::group::{ControlGroup, MemberId, Membership, StoredMembership, Vote};
 use crate::store::KvStore;
 use crate::store::layout::{encode_log_id, encode_vote};
 
-type Membership = openraft::Membership<u64, ()>;
 type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 
 /// The data that a node retains from a losing lineage.
