@@ -29,6 +29,7 @@ pub mod heartbeat;
 pub mod icmp;
 pub mod ipv4;
 pub mod ipv6;
+pub mod link_hello;
 pub mod liveness;
 pub mod membership;
 pub mod ndp;

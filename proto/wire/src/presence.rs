@@ -64,10 +64,15 @@ pub fn question(
 
 /// The MAC address under which `target` says in `frame` that it is there; `None` for every other frame.
 pub fn answer(frame: &[u8], target: IpAddr) -> Option<MacAddr> {
+    responder(frame).and_then(|(ip, mac)| (ip == target).then_some(mac))
+}
+
+/// The addresses in an ARP reply or neighbour advertisement; `None` for any other frame.
+pub fn responder(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
     match packet::parse(frame).ok()? {
         Frame::Arp(packet) => {
             let is_answer = packet.operation == arp::Operation::Reply;
-            (is_answer && IpAddr::V4(packet.sender.ip) == target).then_some(packet.sender.mac)
+            is_answer.then_some((packet.sender.ip.into(), packet.sender.mac))
         }
         Frame::Ip(packet) => {
             let Payload::Ndp(ndp::Message::NeighborAdvertisement {
@@ -80,9 +85,7 @@ pub fn answer(frame: &[u8], target: IpAddr) -> Option<MacAddr> {
             };
             // It may be left out where the question came to the sender alone.
             let sender = || ethernet::Header::parse(frame).map(|(header, _)| header.src);
-            (IpAddr::V6(found) == target)
-                .then(|| target_mac.or_else(sender))
-                .flatten()
+            Some((found.into(), target_mac.or_else(sender)?))
         }
     }
 }

@@ -181,6 +181,11 @@ fn control_messages(frame: &[u8]) {
         wire::liveness::write(&mut again, MacAddr::BROADCAST, src, message);
         assert_eq!(wire::liveness::parse(&again), Some((src, message)));
     }
+    let hellos = wire::link_hello::Codec::new("site", "pair", wire::PairKey::default());
+    if let Some((src, hello)) = hellos.parse(frame) {
+        let again = hellos.write(MacAddr::BROADCAST, src, &hello);
+        assert_eq!(hellos.parse(&again), Some((src, hello)));
+    }
     if let Some((address, said)) = probe::parse(frame) {
         let mut again = Vec::new();
         probe::write(&mut again, MacAddr::ZERO, address, said);

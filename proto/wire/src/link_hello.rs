@@ -1,0 +1,154 @@
+//! Link hellos, which the two nodes exchange on every shared network-interface.
+//!
+//! ```text
+//! liveness header with VRID 0 │ length 2 │ node 1 │ flags 1 │ interface 2 │ count 1 │ count × (interface 2, address 16) │ HMAC 16
+//! ```
+//!
+//! The header's boot field identifies the cluster and the redundancy group. No virtual router has VRID 0, so a node that
+//! knows only [liveness probes](crate::liveness) discards a hello without counting a drop. Readers ignore bytes between
+//! the list and the HMAC.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use types::{Giid, MacAddr, NodeId};
+
+use crate::auth::{Authenticator, PairKey};
+use crate::liveness::{self, Message};
+
+/// The most hosts in one hello.
+pub const MAX_REACHED: usize = 48;
+/// The Ethernet and liveness headers.
+const HEADER_LEN: usize = 32;
+const MIN_FRAME_LEN: usize = 60;
+
+/// The content of a hello.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Hello {
+    /// The sender.
+    pub node: NodeId,
+    /// The network-interface on which it was sent.
+    pub interface: Giid,
+    /// Flag 1: the sender receives the other node's hellos on that interface.
+    pub hears_peer: bool,
+    /// A host that answers the sender, for each interface on which hellos do not pass.
+    pub reached: Vec<(Giid, IpAddr)>,
+}
+
+/// Signs and verifies the hellos of one redundancy group.
+#[derive(Clone, Debug)]
+pub struct Codec(Authenticator);
+
+impl Codec {
+    /// Uses the key of the heartbeats.
+    pub fn new(cluster: &str, group: &str, key: PairKey) -> Self {
+        Self(Authenticator::new(cluster, group, key))
+    }
+
+    const fn header(&self) -> Message {
+        Message {
+            is_reply: false,
+            was_broadcast: false,
+            is_ipv6: false,
+            vrid: 0,
+            boot: self.0.cluster(),
+        }
+    }
+
+    /// Returns the frame for `hello`, with the first [`MAX_REACHED`] hosts.
+    pub fn write(&self, dst: MacAddr, src: MacAddr, hello: &Hello) -> Vec<u8> {
+        let reached = hello.reached.iter().take(MAX_REACHED);
+        let mut body = vec![hello.node.0, hello.hears_peer.into()];
+        body.extend(hello.interface.0.to_be_bytes());
+        body.push(u8::try_from(reached.len()).unwrap_or(0));
+        for (interface, host) in reached {
+            body.extend(interface.0.to_be_bytes());
+            body.extend(match host {
+                IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
+                IpAddr::V6(ip) => ip.octets(),
+            });
+        }
+        let mut frame = Vec::new();
+        liveness::write(&mut frame, dst, src, self.header());
+        frame.truncate(HEADER_LEN);
+        frame.extend(u16::try_from(body.len()).unwrap_or(0).to_be_bytes());
+        frame.extend(body);
+        self.0.close(&mut frame);
+        frame.resize(frame.len().max(MIN_FRAME_LEN), 0);
+        frame
+    }
+
+    /// The source and content of a hello of this group; `None` for any other frame.
+    pub fn parse(&self, frame: &[u8]) -> Option<(MacAddr, Hello)> {
+        let (src, _) = liveness::parse(frame).filter(|(_, it)| *it == self.header())?;
+        let (length, rest) = frame.get(HEADER_LEN..)?.split_first_chunk()?;
+        let body = rest.get(..u16::from_be_bytes(*length).into())?;
+        let signed_len = HEADER_LEN + length.len() + body.len() + crate::auth::TAG_LEN;
+        // Without a key, the frame may end after the body.
+        self.0.open(frame.get(..signed_len).unwrap_or(frame)).ok()?;
+        let (&[node, flags, high, low, count], list) = body.split_first_chunk()?;
+        let entries = list.as_chunks::<18>().0.get(..count.into())?;
+        let reached = entries
+            .iter()
+            .take(MAX_REACHED)
+            .map(|&[high, low, ip @ ..]| {
+                (
+                    Giid(u16::from_be_bytes([high, low])),
+                    Ipv6Addr::from(ip).to_canonical(),
+                )
+            });
+        let hello = Hello {
+            node: NodeId(node),
+            interface: Giid(u16::from_be_bytes([high, low])),
+            hears_peer: flags & 1 != 0,
+            reached: reached.collect(),
+        };
+        Some((src, hello))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    const SRC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
+
+    fn hellos() -> impl Strategy<Value = Hello> {
+        let host = any::<(u16, IpAddr)>().prop_map(|(id, ip)| (Giid(id), ip.to_canonical()));
+        (
+            any::<(u8, u16, bool)>(),
+            prop::collection::vec(host, 0..=MAX_REACHED),
+        )
+            .prop_map(|((node, interface, hears_peer), reached)| Hello {
+                node: NodeId(node),
+                interface: Giid(interface),
+                hears_peer,
+                reached,
+            })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(0x88b5), ..ProptestConfig::default() })]
+
+        #[test]
+        fn only_the_same_group_reads_a_hello(hello in hellos(), key: Option<[u8; 32]>) {
+            let codec = Codec::new("site", "pair", key.into());
+            let frame = codec.write(MacAddr::BROADCAST, SRC, &hello);
+            prop_assert!(liveness::parse(&frame).is_some());
+            prop_assert_eq!(codec.parse(&frame), Some((SRC, hello)));
+            prop_assert_eq!(Codec::new("site", "west", key.into()).parse(&frame), None);
+        }
+
+        #[test]
+        fn a_changed_or_truncated_hello_is_refused(hello in hellos(), at: prop::sample::Index) {
+            let codec = Codec::new("site", "pair", Some([7; 32]).into());
+            let mut frame = codec.write(MacAddr::BROADCAST, SRC, &hello);
+            let at = at.index(55 + 18 * hello.reached.len());
+            prop_assert_eq!(codec.parse(&frame[..at]), None);
+            frame[at] ^= 0x10;
+            prop_assert_eq!(codec.parse(&frame), None);
+        }
+    }
+}
