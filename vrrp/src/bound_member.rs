@@ -55,8 +55,10 @@ pub(crate) struct BoundMember {
     pub(crate) peers: Vec<PeerPort>,
     /// Where conflict probes for its address are heard.
     pub(crate) probes: Option<Arc<FramePort>>,
-    /// For liveness probes, if it advertises.
+    /// For liveness probes and link hellos.
     pub(crate) liveness: Option<Arc<FramePort>>,
+    /// For the replies of hosts to link checks.
+    pub(crate) replies: Option<Arc<FramePort>>,
 }
 
 impl BoundMember {
@@ -99,10 +101,13 @@ impl BoundMember {
         };
         let probes = probes.or_else(open);
         let liveness = before.and_then(|known| known.liveness.clone());
-        let liveness = liveness.or_else(|| {
+        let liveness =
+            liveness.or_else(|| shared(FramePort::open(plan.found?, &Filter::liveness())));
+        let replies = before.and_then(|known| known.replies.clone());
+        let replies = replies.or_else(|| {
             shared(FramePort::open(
-                plan.found.filter(|_| plan.advertises)?,
-                &Filter::liveness(),
+                plan.found?,
+                &Filter::replies(family, plan.device_mac()),
             ))
         });
         Self {
@@ -111,6 +116,7 @@ impl BoundMember {
             peers,
             probes,
             liveness,
+            replies,
         }
     }
 
@@ -120,8 +126,7 @@ impl BoundMember {
             .peers
             .iter()
             .map(|peer| &peer.answers)
-            .chain([&self.port])
-            .chain(self.plan.advertises.then_some(&self.liveness))
+            .chain([&self.port, &self.liveness, &self.replies])
             .chain(self.plan.probed().map(|_| &self.probes));
         self.plan.found.is_none() || ports.all(Option::is_some)
     }

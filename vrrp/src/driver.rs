@@ -35,6 +35,7 @@ use crate::bound_member::BoundSettings;
 use crate::event::{Event, Transition};
 use crate::ha_links::{self, HaLinks};
 use crate::handle::Requests;
+use crate::link_checks::LinkChecks;
 use crate::member::{self, Member};
 use crate::monitor::Monitor;
 use crate::neighbors::Neighbors;
@@ -67,6 +68,7 @@ pub(crate) struct Driver {
     group: Group,
     members: Vec<Member>,
     links: HaLinks,
+    link_checks: LinkChecks,
     neighbors: Neighbors,
     /// The list that `neighbors` follows.
     tracked: Arc<Vec<NeighborPlan>>,
@@ -86,6 +88,8 @@ pub(crate) struct Driver {
     /// When the next heartbeat or advertisement is overdue; `None` once it is.
     suspect_at: Option<Instant>,
     seen_epoch: Epoch,
+    /// When this node last stayed active although the cluster had recorded a higher epoch.
+    past_epoch_at: Option<Instant>,
     /// Resignations to be said again.
     resignations: VecDeque<(Instant, MemberId)>,
     status: Arc<ArcSwap<GroupStatus>>,
@@ -129,6 +133,8 @@ impl Driver {
         let status = snapshot::first(&plan, &group, scheduling.clone(), now);
         Ok(Self {
             neighbors: Neighbors::new(group.question_interval(), number_of(boot)),
+            link_checks: LinkChecks::new(&plan),
+            past_epoch_at: None,
             tracked: Arc::default(),
             handicap: PriorityPenalty::default(),
             in_maintenance: false,
@@ -215,6 +221,7 @@ impl Driver {
             self.drain_liveness(now);
         }
         self.clear_expired_fault(now);
+        self.run_link_checks(now);
         self.look_at_neighbors(now);
         self.note_lateness(late, now);
         self.check_links(now);
@@ -250,6 +257,7 @@ impl Driver {
             Some(self.next_status_at),
             Some(self.next_vouch_at),
             Some(self.watch.next_at),
+            Some(self.link_checks.next_at),
             self.suspect_at,
             self.group.next_deadline(),
             self.links.next_deadline(),

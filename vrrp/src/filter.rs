@@ -43,9 +43,11 @@ impl Load {
     }
 }
 
-/// Frames of one kind on the VLAN of a port. A filter without conditions passes its `EtherType` on every VLAN.
+/// Frames of one kind.
 pub(crate) struct Filter {
     ether_type: EtherType,
+    /// Whether frames pass on every VLAN of the device, or only on that of the port.
+    any_vlan: bool,
     conditions: Vec<Condition>,
 }
 
@@ -54,14 +56,48 @@ impl Filter {
     pub(crate) const fn nothing() -> Self {
         Self {
             ether_type: EtherType(0),
+            any_vlan: true,
             conditions: Vec::new(),
         }
     }
 
-    /// Liveness probes.
+    /// ARP replies to the device `mac`, or neighbour advertisements to its link-local address.
+    pub(crate) fn replies(family: Family, mac: types::MacAddr) -> Self {
+        let (ether_type, conditions) = match family {
+            Family::V4 => {
+                let [_, _, tail @ ..] = mac.0;
+                (
+                    EtherType::ARP,
+                    vec![
+                        Load::Half.is(6, 2),
+                        Load::Word.is(20, u32::from_be_bytes(tail)),
+                    ],
+                )
+            }
+            Family::V6 => {
+                let [.., a, b, c, d] = mac.link_local().octets();
+                (
+                    EtherType::IPV6,
+                    vec![
+                        Load::Byte.is(6, Protocol::ICMPV6.0.into()),
+                        Load::Byte.is(40, ndp::NEIGHBOR_ADVERTISEMENT.into()),
+                        Load::Word.is(36, u32::from_be_bytes([a, b, c, d])),
+                    ],
+                )
+            }
+        };
+        Self {
+            ether_type,
+            any_vlan: true,
+            conditions,
+        }
+    }
+
+    /// Liveness probes and link hellos.
     pub(crate) const fn liveness() -> Self {
         Self {
             ether_type: wire::liveness::ETHER_TYPE,
+            any_vlan: true,
             conditions: Vec::new(),
         }
     }
@@ -69,7 +105,7 @@ impl Filter {
     /// The protocol to bind the socket to. The kernel discards the VLAN tag before it delivers a frame by protocol, so a
     /// socket that must check the tag has to filter all frames of the device.
     pub(crate) const fn protocol(&self, vlan: VlanId) -> u16 {
-        if vlan.is_tagged() && !self.conditions.is_empty() {
+        if vlan.is_tagged() && !self.any_vlan {
             ETH_P_ALL
         } else {
             self.ether_type.0
@@ -84,6 +120,7 @@ impl Filter {
         };
         Self {
             ether_type,
+            any_vlan: false,
             conditions: vec![Load::Byte.is(next_header_at, Protocol::VRRP.0.into())],
         }
     }
@@ -93,6 +130,7 @@ impl Filter {
         match neighbor {
             IpAddr::V4(ip) => Self {
                 ether_type: EtherType::ARP,
+                any_vlan: false,
                 conditions: vec![Load::Half.is(6, 2), Load::Word.is(14, ip.to_bits())],
             },
             IpAddr::V6(ip) => Self::about(ip, ndp::NEIGHBOR_ADVERTISEMENT),
@@ -104,6 +142,7 @@ impl Filter {
         match address {
             IpAddr::V4(ip) => Self {
                 ether_type: EtherType::ARP,
+                any_vlan: false,
                 conditions: vec![Load::Word.is(14, 0), Load::Word.is(24, ip.to_bits())],
             },
             IpAddr::V6(ip) => {
@@ -119,6 +158,7 @@ impl Filter {
         let [.., a, b, c, d] = target.octets();
         Self {
             ether_type: EtherType::IPV6,
+            any_vlan: false,
             conditions: vec![
                 Load::Byte.is(6, Protocol::ICMPV6.0.into()),
                 Load::Byte.is(40, kind.into()),
@@ -160,6 +200,7 @@ impl Filter {
         match host {
             IpAddr::V4(ip) => Self {
                 ether_type: EtherType::IPV4,
+                any_vlan: false,
                 conditions: vec![
                     Load::Byte.is(0, 0x45),
                     Load::Byte.is(9, protocol),
@@ -171,6 +212,7 @@ impl Filter {
                 let [.., a, b, c, d] = ip.octets();
                 Self {
                     ether_type: EtherType::IPV6,
+                    any_vlan: false,
                     conditions: vec![
                         Load::Byte.is(6, protocol),
                         Load::Word.is(20, u32::from_be_bytes([a, b, c, d])),
@@ -183,7 +225,7 @@ impl Filter {
 
     /// Classic BPF that passes frames on which all conditions hold.
     pub(crate) fn program(&self, device: Device) -> Vec<SockFilter> {
-        let mut program = if self.conditions.is_empty() {
+        let mut program = if self.any_vlan {
             Vec::new()
         } else if device.vlan.is_tagged() {
             tagged_only(self.ether_type, device.vlan).into()

@@ -13,6 +13,7 @@ use vrrp_machine::{Group, MemberId, PriorityPenalty};
 use crate::bound_member::{BoundMember, BoundSettings};
 use crate::driver::{Driver, Outputs};
 use crate::event::Event;
+use crate::link_checks::LinkCheckPlan;
 use crate::member::Member;
 use crate::monitor::Monitor;
 use crate::plan::{GroupPlan, GroupSettings, MemberPlan, NeighborPlan, StartError};
@@ -59,6 +60,7 @@ pub(crate) struct Requests {
     recall: AtomicBool,
     /// The findings of [`crate::carrier`].
     pub(crate) without_carrier: ArcSwap<Vec<String>>,
+    pub(crate) link_checks: ArcSwap<LinkCheckPlan>,
     pub(crate) wake: EventFd,
 }
 
@@ -80,6 +82,7 @@ impl Requests {
             injected_fault: AtomicU32::new(u32::MAX),
             recall: AtomicBool::new(false),
             without_carrier: ArcSwap::default(),
+            link_checks: ArcSwap::default(),
             wake: EventFd::from_value_and_flags(0, flags)?,
         })
     }
@@ -197,6 +200,13 @@ impl Handle {
         if *self.orders.neighbors() != neighbors {
             self.orders.neighbors.store(Arc::new(neighbors));
             self.wake();
+        }
+    }
+
+    /// Replaces the inputs of the link checks, from their next tick on.
+    pub fn check_links(&self, plan: LinkCheckPlan) {
+        if **self.orders.link_checks.load() != plan {
+            self.orders.link_checks.store(Arc::new(plan));
         }
     }
 

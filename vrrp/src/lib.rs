@@ -26,6 +26,7 @@ mod carrier;
 mod driver;
 mod filter;
 mod ha_links;
+mod link_checks;
 mod liveness;
 mod member;
 mod monitor;
@@ -37,6 +38,7 @@ mod unicast;
 pub use ::bfd::Status as BfdStatus;
 pub use event::{Event, Transition};
 pub use handle::{Handle, start};
+pub use link_checks::{LinkCheckPlan, LinkCheckStatus, NetworkPlan};
 pub use liveness::PathState;
 pub use plan::{
     Addresses, BfdPlan, ForwardFlooded, GroupPlan, GroupSettings, LinkPlan, MemberPlan,
@@ -47,6 +49,7 @@ pub use status::{
     GroupStatus, Handover, LinkStatus, MemberStatus, NeighborStatus, OlderRouter, PeerStatus,
     Scheduling, Step,
 };
+pub use vrrp_machine::link_check::Connectivity;
 pub use vrrp_machine::{
     Cause, DualActive, Family, GroupState, MemberId, PROBE_HOLDS, Priority, PriorityPenalty,
     REHEARSAL, SETTLE_TIME, Standing, StateName, Tracked, Tracker,

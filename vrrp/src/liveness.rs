@@ -95,13 +95,14 @@ impl Liveness {
         }
     }
 
-    /// Answers requests for the process `own`, and returns whether the process `asked` has replied.
+    /// Answers requests for the process `own`, and returns whether the process `asked` has replied. Link hellos go to `other`.
     pub(crate) fn receive(
         &mut self,
         plan: &MemberPlan,
         own: Option<u64>,
         asked: Option<u64>,
         buffer: &mut [u8],
+        mut other: impl FnMut(&[u8]),
     ) -> bool {
         let Some(port) = self.port.as_deref() else {
             return false;
@@ -113,7 +114,7 @@ impl Liveness {
             };
             let expected = if message.is_reply { asked } else { own };
             if (message.vrid, message.is_ipv6) != router(plan) || expected != Some(message.boot) {
-                return;
+                return other(frame);
             }
             path.last = Some((src, 0));
             has_replied |= message.is_reply;

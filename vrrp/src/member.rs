@@ -38,6 +38,10 @@ pub(crate) struct Member {
     unicast: UnicastPeers,
     probes: Option<Arc<FramePort>>,
     pub(crate) liveness: Liveness,
+    /// Receives the replies of hosts to link checks.
+    pub(crate) replies: Option<Arc<FramePort>>,
+    pub(crate) has_carrier: bool,
+    /// The device has a carrier, and the link check has not found it dead.
     pub(crate) link_up: bool,
     pub(crate) announcer: Announcer,
     figures: Counters,
@@ -75,6 +79,7 @@ impl Member {
             peers,
             probes,
             liveness,
+            replies,
         } = placed;
         let mut unicast = UnicastPeers::default();
         unicast.follow(peers);
@@ -90,6 +95,8 @@ impl Member {
                 port: liveness,
                 path: Path::default(),
             },
+            replies,
+            has_carrier: false,
             link_up: false,
             figures: Counters::default(),
             frame: Vec::with_capacity(2_048),
@@ -124,12 +131,14 @@ impl Member {
             peers,
             probes,
             liveness,
+            replies,
         } = next.clone();
         if (plan.found, plan.mac) != (self.plan.found, self.plan.mac) {
             self.liveness.path = Path::default();
         }
         self.liveness.port = liveness;
         self.probes = probes;
+        self.replies = replies;
         self.unicast.follow(peers);
         self.plan = plan;
         self.port = port;

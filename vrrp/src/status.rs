@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use types::{Durations, Epoch, Giid, Instant, Name, NodeId, PeerState, SwitchoverReason, Vrid};
@@ -12,6 +13,7 @@ use vrrp_machine::{AdvertInterval, DualActive, Family, GroupState, Standing, Sta
 use crate::announce::Announcements;
 use crate::event::Transition;
 use crate::frame::Invalid;
+use crate::link_checks::LinkCheckStatus;
 use crate::liveness::{CONFIRM_INTERVAL, CONFIRM_PROBES, PathState};
 
 /// How the heartbeat thread is scheduled.
@@ -106,6 +108,8 @@ pub struct GroupStatus {
     pub neighbors: Vec<NeighborStatus>,
     /// The HA links.
     pub links: Vec<LinkStatus>,
+    /// The connectivity of the shared networks.
+    pub link_checks: Arc<LinkCheckStatus>,
     /// How the thread is scheduled.
     pub scheduling: Scheduling,
     /// How often the thread woke later than half an advertisement interval.
@@ -254,7 +258,7 @@ pub struct MemberStatus {
     pub family: Family,
     /// Its state, as RFC 9568 names it; Fault when its link is down.
     pub state: StateName,
-    /// Whether the device's link is up.
+    /// Whether the device has a carrier and passes traffic.
     pub link_up: bool,
     /// Whether it sends and receives advertisements. Otherwise it follows its group.
     pub advertises: bool,

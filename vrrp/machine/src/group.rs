@@ -248,7 +248,8 @@ impl Group {
             }
             Event::Probed { member, probe } => self.probed(member, probe, now),
             Event::RouterSilent(member, silence) => self.router_silent(member, silence, now),
-            Event::SeenEpoch(epoch) => self.seen_epoch(epoch, now),
+            Event::SeenEpoch(epoch) => self.seen_epoch(epoch, false, now),
+            Event::PastEpoch(epoch) => self.seen_epoch(epoch, true, now),
             Event::OtherGroupsEpoch(epoch) => {
                 self.elsewhere = self.elsewhere.max(epoch);
                 Vec::new()

@@ -14,6 +14,7 @@
 pub mod advert;
 pub mod election;
 pub mod group;
+pub mod link_check;
 pub mod router;
 pub mod timers;
 pub mod tracking;

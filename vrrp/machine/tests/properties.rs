@@ -38,7 +38,7 @@ proptest! {
             }
             let told = match &event {
                 Event::PeerHeartbeat(claim) => claim.epoch,
-                Event::SeenEpoch(epoch) => *epoch,
+                Event::SeenEpoch(epoch) | Event::PastEpoch(epoch) => *epoch,
                 _ => Epoch::NONE,
             };
             let probed = if let Event::Probed { probe, .. } = &event { Some(probe.epoch) } else { None };
@@ -248,6 +248,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Event::PeerSources(vec![IpAddr::from([192, 0, 2, 21])])),
         6 => claim().prop_map(Event::PeerHeartbeat),
         3 => Just(Event::PeerSilent),
+        1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::PastEpoch(epoch(count, node))),
         1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::SeenEpoch(epoch(count, node))),
         1 => Just(Event::Release(SwitchoverReason::Order)),
         2 => (0_u16..600, 0_u16..600, 0_u16..600)

@@ -8,6 +8,26 @@ use crate::event::Event;
 use crate::socket::FramePort;
 
 impl Driver {
+    /// Runs the link checks if they are due. A device that they find dead counts as having no link.
+    pub(super) fn run_link_checks(&mut self, now: Instant) {
+        if now < self.link_checks.next_at {
+            return;
+        }
+        let is_active = self.speaks();
+        self.link_checks
+            .configure(self.orders.link_checks.load_full());
+        self.link_checks
+            .tick(&self.members, is_active, &mut self.buffer, now);
+        if self
+            .members
+            .iter()
+            .any(|it| it.has_carrier && it.link_up == self.link_checks.is_dead(it.device()))
+        {
+            self.check_devices(now);
+        }
+        self.next_status_at = now;
+    }
+
     /// Compares every device with what the machine knows. All flags change before the first event,
     /// so that nothing is sent to a device that is down as well.
     pub(super) fn check_devices(&mut self, now: Instant) {
@@ -16,16 +36,18 @@ impl Driver {
             if self.orders.is_leaving(&member.plan) {
                 continue;
             }
-            let up = self
-                .injected_fault
-                .is_none_or(|fault| !member.plan.interfaces.contains(&fault.interface))
-                && member.port().is_some_and(FramePort::has_device)
+            member.has_carrier = member.port().is_some_and(FramePort::has_device)
                 && !self
                     .orders
                     .without_carrier
                     .load()
                     .contains(&member.plan.device)
                 && self.monitor.is_up(member.device());
+            let up = member.has_carrier
+                && !self.link_checks.is_dead(member.device())
+                && self
+                    .injected_fault
+                    .is_none_or(|fault| !member.plan.interfaces.contains(&fault.interface));
             if member.look(up) {
                 changed.push((member.id, member.device().to_owned(), member.link_up));
             }

@@ -30,10 +30,18 @@ impl Driver {
         let own = self.speaks().then(|| self.group.claim(false, now).boot);
         let mut has_replied = false;
         for member in &mut self.members {
-            has_replied |=
-                member
-                    .liveness
-                    .receive(&member.plan, own, self.watch.target, &mut self.buffer);
+            let mut hellos = Vec::new();
+            let other = |frame: &[u8]| hellos.extend(self.link_checks.parse(frame));
+            has_replied |= member.liveness.receive(
+                &member.plan,
+                own,
+                self.watch.target,
+                &mut self.buffer,
+                other,
+            );
+            for hello in hellos {
+                self.link_checks.receive(member, hello);
+            }
         }
         if has_replied && self.watch.confirming.is_some() {
             self.watch_peer(None, now);
@@ -70,7 +78,11 @@ impl Driver {
             }
         }
         if let Some(boot) = target {
-            for member in self.members.iter_mut().filter(|it| it.link_up) {
+            for member in self
+                .members
+                .iter_mut()
+                .filter(|it| it.link_up && it.plan.advertises)
+            {
                 member.liveness.ask(&member.plan, boot);
             }
         }

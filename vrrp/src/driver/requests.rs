@@ -1,16 +1,21 @@
 //! Handles requests from other threads.
 
-use types::Instant;
+use std::time::Duration;
+
+use types::{Epoch, Instant};
 use vrrp_machine::{Event as MachineEvent, StateName};
 
 use super::Driver;
+
+/// A second higher epoch within this time proves that the peer is active.
+const PAST_EPOCH_HOLD: Duration = Duration::from_secs(30);
 
 impl Driver {
     pub(super) fn take_orders(&mut self, now: Instant) {
         let seen = self.orders.seen_epoch();
         if seen > self.seen_epoch {
             self.seen_epoch = seen;
-            self.give(MachineEvent::SeenEpoch(seen), now);
+            self.follow_recorded_epoch(seen, now);
         }
         if let Some(epoch) = self.orders.take_other_groups_epoch() {
             self.give(MachineEvent::OtherGroupsEpoch(epoch), now);
@@ -51,6 +56,23 @@ impl Driver {
         }
         self.follow_neighbors(now);
         self.follow_settings(now);
+    }
+
+    /// A starting peer joins Raft before it opens its heartbeat sockets, and its log may hold an epoch of its previous run.
+    fn follow_recorded_epoch(&mut self, seen: Epoch, now: Instant) {
+        let is_past = self.speaks()
+            && seen > self.group.highest_epoch()
+            && self.peer.is_none()
+            && (self.links.is_refused() || self.links.status().iter().all(|it| it.received == 0))
+            && self
+                .past_epoch_at
+                .is_none_or(|at| now - at > PAST_EPOCH_HOLD);
+        if is_past {
+            self.past_epoch_at = Some(now);
+            self.give(MachineEvent::PastEpoch(seen), now);
+        } else {
+            self.give(MachineEvent::SeenEpoch(seen), now);
+        }
     }
 
     /// Whether neighbours hear from this node where the virtual addresses are.

@@ -1,7 +1,7 @@
 //! Configures tracked neighbours, passes their state to the state machine and reports changes.
 
 use types::Instant;
-use vrrp_machine::Event as MachineEvent;
+use vrrp_machine::{Event as MachineEvent, PriorityPenalty};
 
 use super::Driver;
 use crate::event::Event;
@@ -48,7 +48,11 @@ impl Driver {
         let handicap = self
             .neighbors
             .handicap(has_link)
-            .and(self.orders.handicap());
+            .and(self.orders.handicap())
+            .and(PriorityPenalty {
+                lost: self.link_checks.penalty,
+                ..PriorityPenalty::default()
+            });
         if handicap != self.handicap {
             self.handicap = handicap;
             self.give(MachineEvent::Tracked(handicap), now);

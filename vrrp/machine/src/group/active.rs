@@ -134,11 +134,11 @@ impl Group {
         }
     }
 
-    pub(super) fn seen_epoch(&mut self, seen: Epoch, now: Instant) -> Vec<Action> {
+    pub(super) fn seen_epoch(&mut self, seen: Epoch, is_past: bool, now: Instant) -> Vec<Action> {
         match self.role {
             Role::Active { epoch } if seen > epoch => {
                 self.highest = self.highest.max(seen);
-                if seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
+                if is_past || seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
                     self.raise_epoch(epoch)
                 } else {
                     self.yield_all(Cause::HigherEpoch(seen), DetectionSource::Cluster, now)

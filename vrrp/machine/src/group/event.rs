@@ -157,6 +157,8 @@ pub enum Event {
     RouterSilent(MemberId, Duration),
     /// Somebody else (the cluster's log) knows of this epoch.
     SeenEpoch(Epoch),
+    /// The cluster's log has this epoch, but its owner does not seem to run. An Active node claims a higher one.
+    PastEpoch(Epoch),
     /// Another group of the router has got as far as this epoch. That moves nothing; the next claim is above it, so that the
     /// epochs of all groups tell in which order things happened.
     OtherGroupsEpoch(Epoch),

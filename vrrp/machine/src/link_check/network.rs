@@ -1,0 +1,248 @@
+//! The hellos and host probes of one shared network-interface. Times are in ticks.
+
+use std::net::IpAddr;
+
+use types::Giid;
+
+use super::Observed;
+
+/// Between two probes of a host that answers, and between two hellos to a peer that has long been silent.
+const SLOW_PERIOD: u32 = 5;
+/// For how long an answer counts.
+const ANSWER_LIFETIME: u32 = 10;
+/// The time after an answer in which this node is not isolated. If the host has failed, the peer stops reporting it meanwhile.
+const ANSWER_HOLD: u32 = 20;
+/// Unanswered probes of the peer's host that prove isolation, or a partition if other hosts answer.
+const ISOLATED_AFTER: u32 = 2;
+const PARTITIONED_AFTER: u32 = 6;
+/// For the peer to apply the commit that added a network.
+const COMMIT_GRACE: u32 = 25;
+/// The time without hellos before that is reported.
+const REPORT_AFTER: u32 = 8;
+
+/// What this node has measured on a shared network.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Connectivity {
+    /// The device has no carrier.
+    NoCarrier,
+    /// Hellos pass both ways.
+    Peer,
+    /// Hellos have just stopped, or the network is new.
+    Checking,
+    /// Hellos do not pass, but a host answers.
+    Hosts,
+    /// A host answers, but the one that answers the peer does not.
+    Partitioned,
+    /// Hellos do not pass, and no known host answers.
+    Silent,
+    /// Hellos do not pass, and no host is known.
+    Untested,
+    /// A host answers the peer, and none answers this node.
+    Isolated,
+}
+
+impl Connectivity {
+    /// Whether this node can both send and receive on the network.
+    pub const fn passes_frames(self) -> bool {
+        matches!(self, Self::Peer | Self::Hosts | Self::Partitioned)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Network {
+    hosts: Vec<IpAddr>,
+    /// The host that last answered either node. It is probed first.
+    preferred: Option<IpAddr>,
+    grace: u32,
+    has_carrier: bool,
+    /// The age of the peer's last hello.
+    heard: Option<u32>,
+    /// `None` while hellos pass both ways.
+    probing: Option<Probing>,
+}
+
+#[derive(Debug, Default)]
+struct Probing {
+    age: u32,
+    since_probe: u32,
+    /// Probes of known hosts since the last answer.
+    unanswered: usize,
+    /// The last host that answered, and the age of its answer.
+    answer: Option<(IpAddr, u32)>,
+    /// The host that answers the peer, and the probes that it has not answered here.
+    peer_host: Option<(IpAddr, u32)>,
+    is_isolated: bool,
+}
+
+impl Network {
+    pub(super) fn new(is_startup: bool) -> Self {
+        Self {
+            grace: if is_startup { 0 } else { COMMIT_GRACE },
+            probing: Some(Probing::default()),
+            ..Self::default()
+        }
+    }
+
+    /// An empty list changes nothing, because neighbour entries and leases expire during an outage.
+    pub(super) fn set_hosts(&mut self, hosts: &[IpAddr]) {
+        if !hosts.is_empty() {
+            hosts.clone_into(&mut self.hosts);
+        }
+    }
+
+    /// Returns whether this hello ends a silence.
+    pub(super) fn hello(&mut self, hears_us: bool) -> bool {
+        if hears_us {
+            (self.probing, self.grace) = (None, 0);
+        } else {
+            self.probing.get_or_insert_default();
+        }
+        self.heard.replace(0).is_none()
+    }
+
+    pub(super) fn answered(&mut self, host: IpAddr) {
+        let Some(probing) = &mut self.probing else {
+            return;
+        };
+        match &mut probing.peer_host {
+            Some((reported, misses)) if *reported == host => *misses = 0,
+            _ if self.preferred == Some(host) || self.hosts.contains(&host) => {}
+            Some(_) | None => return,
+        }
+        (probing.answer, probing.unanswered) = (Some((host, 0)), 0);
+        probing.is_isolated = false;
+        self.preferred = Some(host);
+    }
+
+    /// `timeout` is the age at which the peer's last hello expires.
+    pub(super) fn tick(&mut self, interface: Giid, seen: Observed<'_>, timeout: u32) {
+        self.has_carrier = seen.has_carrier;
+        self.grace = self.grace.saturating_sub(1);
+        self.heard = self.heard.map(|it| it + 1).filter(|it| *it < timeout);
+        if !seen.has_carrier || (self.heard.is_none() && self.probing.is_none()) {
+            self.probing = Some(Probing::default());
+        }
+        let Some(probing) = &mut self.probing else {
+            return;
+        };
+        probing.age = probing.age.saturating_add(1);
+        probing.since_probe = probing.since_probe.saturating_add(1);
+        probing.answer = probing
+            .answer
+            .map(|(host, age)| (host, age + 1))
+            .filter(|(_, age)| *age < ANSWER_HOLD);
+        let reported = seen
+            .peer_reaches
+            .into_iter()
+            .flatten()
+            .find(|it| it.0 == interface);
+        probing.peer_host = reported.map(|&(_, host)| {
+            probing
+                .peer_host
+                .filter(|it| it.0 == host)
+                .unwrap_or((host, 0))
+        });
+        if let Some((host, ISOLATED_AFTER..)) = probing.peer_host
+            && probing.answer.is_none()
+            && self.grace == 0
+        {
+            probing.is_isolated = true;
+            self.preferred = Some(host);
+        }
+        // A node without a peer uses every link that has a carrier.
+        probing.is_isolated &= seen.peer_reaches.is_some();
+    }
+
+    pub(super) const fn hears_peer(&self) -> bool {
+        self.heard.is_some()
+    }
+
+    /// Hellos to an absent peer are flooded, so they slow down.
+    pub(super) fn hello_period(&self) -> u32 {
+        let is_absent = self.heard.is_none()
+            && self
+                .probing
+                .as_ref()
+                .is_some_and(|it| it.age > REPORT_AFTER);
+        if is_absent { SLOW_PERIOD } else { 1 }
+    }
+
+    /// The urgency and waiting time of the next probe; `None` if none is due.
+    pub(super) fn probe_priority(&self, may_search: bool) -> Option<(u8, u32)> {
+        let probing = self.probing.as_ref().filter(|_| self.has_carrier)?;
+        let is_due = probing.since_probe >= SLOW_PERIOD;
+        let is_first_pass = probing.unanswered < self.candidates().count();
+        let urgency = match probing.peer_host {
+            // Finish one network's test first: that suffices for a dead trunk.
+            Some((_, misses @ ..ISOLATED_AFTER)) if probing.answer.is_none() => {
+                return Some((2, misses));
+            }
+            Some(_) if is_due => 1,
+            _ if self.answering_host().is_some() && is_due => 1,
+            _ if probing.answer.is_some() && probing.unanswered == 0 => return None,
+            _ if may_search && (is_first_pass || is_due && self.knows_hosts()) => 0,
+            Some(_) | None => return None,
+        };
+        Some((urgency, probing.since_probe))
+    }
+
+    /// Returns the one or two hosts to probe now.
+    pub(super) fn probe(&mut self) -> Vec<IpAddr> {
+        let candidates: Vec<_> = self.candidates().collect();
+        let Some(probing) = &mut self.probing else {
+            return Vec::new();
+        };
+        let is_refresh = probing.answer.is_some() && probing.unanswered == 0;
+        let count = if is_refresh || probing.peer_host.is_some() {
+            1
+        } else {
+            2
+        };
+        let next = probing
+            .unanswered
+            .checked_rem(candidates.len())
+            .unwrap_or(0);
+        let mut hosts: Vec<_> = candidates.into_iter().skip(next).take(count).collect();
+        probing.unanswered += hosts.len();
+        probing.since_probe = 0;
+        if let Some((host, misses)) = &mut probing.peer_host {
+            *misses = misses.saturating_add(1);
+            hosts.push(*host);
+        }
+        hosts.dedup();
+        hosts
+    }
+
+    fn candidates(&self) -> impl Iterator<Item = IpAddr> {
+        let others = self
+            .hosts
+            .iter()
+            .copied()
+            .filter(|it| Some(*it) != self.preferred);
+        self.preferred.into_iter().chain(others)
+    }
+
+    fn knows_hosts(&self) -> bool {
+        self.candidates().next().is_some()
+    }
+
+    pub(super) fn answering_host(&self) -> Option<IpAddr> {
+        let (host, age) = self.probing.as_ref()?.answer?;
+        (age < ANSWER_LIFETIME).then_some(host)
+    }
+
+    pub(super) fn state(&self) -> Connectivity {
+        let Some(probing) = &self.probing else {
+            return Connectivity::Peer;
+        };
+        match (probing.answer, probing.peer_host) {
+            _ if !self.has_carrier => Connectivity::NoCarrier,
+            _ if probing.is_isolated => Connectivity::Isolated,
+            (Some(_), Some((_, PARTITIONED_AFTER..))) => Connectivity::Partitioned,
+            (Some(_), _) => Connectivity::Hosts,
+            _ if self.grace > 0 || probing.age < REPORT_AFTER => Connectivity::Checking,
+            _ if self.knows_hosts() => Connectivity::Silent,
+            (None, _) => Connectivity::Untested,
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Two nodes on one simulated trunk.
+
+use super::Connectivity::{Hosts, Isolated, Partitioned, Peer, Silent, Untested};
+use super::*;
+
+/// Stations 0 and 1 are the nodes. Each VLAN has the hosts 2 and 3.
+type Passes<'a> = &'a dyn Fn(u16, usize, usize) -> bool;
+
+struct Pair {
+    nodes: [DeviceCheck; 2],
+    active: usize,
+    was_isolated: [bool; 2],
+    trials: usize,
+}
+
+impl Pair {
+    fn new(vlans: u8, hosts: &[u8]) -> Self {
+        let lists: Vec<Vec<IpAddr>> = (0..vlans)
+            .map(|vlan| hosts.iter().map(|it| [198, 18, vlan, *it].into()).collect())
+            .collect();
+        let mut nodes: [DeviceCheck; 2] = Default::default();
+        for node in &mut nodes {
+            node.configure((0..).map(Giid).zip(lists.iter().map(Vec::as_slice)), true);
+        }
+        let mut pair = Self {
+            nodes,
+            active: 0,
+            was_isolated: [false; 2],
+            trials: 0,
+        };
+        pair.run(30, &|_, _, _| true);
+        assert!(
+            pair.nodes
+                .iter()
+                .flat_map(DeviceCheck::states)
+                .all(|it| it.1 == Peer)
+        );
+        pair
+    }
+
+    fn run(&mut self, ticks: u32, passes: Passes<'_>) -> [Connectivity; 2] {
+        for node in (0..ticks).flat_map(|_| [0, 1]) {
+            let reached: Vec<_> = self.nodes[1 - node].reached().collect();
+            let frames = self.nodes[node].tick(Observed {
+                has_carrier: true,
+                is_active: node == self.active,
+                peer_reaches: Some(&reached),
+            });
+            assert!(
+                frames
+                    .iter()
+                    .filter(|it| matches!(it, Transmit::Probe(..)))
+                    .count()
+                    <= 2
+            );
+            for frame in frames {
+                self.deliver(node, frame, passes);
+            }
+            self.was_isolated[node] |= self.nodes[node].states().any(|it| it.1 == Isolated);
+            if self.nodes[node].wants_trial() {
+                (self.active, self.trials) = (1 - node, self.trials + 1);
+            }
+        }
+        self.nodes
+            .each_ref()
+            .map(|it| it.states().next().unwrap().1)
+    }
+
+    fn deliver(&mut self, from: usize, frame: Transmit, passes: Passes<'_>) {
+        match frame {
+            Transmit::Hello {
+                interface,
+                hears_peer,
+                ..
+            } if passes(interface.0, from, 1 - from) => {
+                if let Some(reply) =
+                    self.nodes[1 - from].hello(interface, MacAddr([2; 6]), hears_peer)
+                {
+                    self.deliver(1 - from, reply, passes);
+                }
+            }
+            Transmit::Probe(Giid(vlan), IpAddr::V4(ip)) => {
+                let host = usize::from(ip.octets()[3]);
+                if host < 4 && passes(vlan, from, host) && passes(vlan, host, from) {
+                    self.nodes[from].answered(ip.into());
+                }
+            }
+            Transmit::Hello { .. } | Transmit::Probe(..) => {}
+        }
+    }
+}
+
+#[test]
+fn a_port_that_fails_in_either_direction_is_dead_on_its_node_only() {
+    for vlans in [1, 3, 200] {
+        for (sends, receives) in [(false, false), (true, false), (false, true)] {
+            let mut pair = Pair::new(vlans, &[2]);
+            let passes = |_, from, to| (sends || from != 0) && (receives || to != 0);
+            pair.run(if receives && vlans > 16 { 14 } else { 7 }, &passes);
+            for _ in 0..100 {
+                assert!(pair.nodes[0].is_dead(), "{vlans} {sends} {receives}");
+                pair.run(1, &passes);
+            }
+            assert_eq!(pair.run(12, &|_, _, _| true), [Peer; 2]);
+            assert_eq!(pair.was_isolated, [true, false]);
+        }
+    }
+}
+
+#[test]
+fn one_dead_vlan_leaves_the_device_in_use() {
+    for (vlans, ticks) in [(3, 7), (200, 35)] {
+        let mut pair = Pair::new(vlans, &[2]);
+        let states = pair.run(ticks, &|vlan, from, to| vlan != 0 || (from != 1 && to != 1));
+        assert_eq!(states, [Hosts, Isolated]);
+        assert!(!pair.nodes[1].is_dead());
+    }
+}
+
+#[test]
+fn the_peer_finds_a_live_host_among_absent_ones() {
+    let hosts: Vec<_> = (10..40).chain([2]).collect();
+    assert_eq!(
+        Pair::new(1, &hosts).run(23, &|_, from, to| from != 0 && to != 0),
+        [Isolated, Hosts]
+    );
+}
+
+#[test]
+fn a_failed_switch_isolates_neither_node() {
+    let mut pair = Pair::new(3, &[2]);
+    assert_eq!(pair.run(300, &|_, _, _| false), [Silent; 2]);
+    assert_eq!(pair.run(6, &|_, _, _| true), [Peer; 2]);
+    assert_eq!((pair.was_isolated, pair.trials), ([false; 2], 0));
+}
+
+#[test]
+fn a_flapping_gateway_isolates_neither_node_where_hellos_are_filtered() {
+    let mut pair = Pair::new(1, &[2]);
+    for ticks in 1..40 {
+        assert_eq!(
+            pair.run(6 + ticks % 7, &|_, from, to| from + to > 1),
+            [Hosts; 2]
+        );
+        pair.run(ticks, &|_, _, _| false);
+    }
+    assert_eq!(pair.was_isolated, [false; 2]);
+}
+
+#[test]
+fn a_network_with_hosts_on_both_sides_is_partitioned() {
+    let mut pair = Pair::new(1, &[2, 3]);
+    assert_eq!(
+        pair.run(40, &|_, from, to| from % 2 == to % 2),
+        [Partitioned; 2]
+    );
+    assert_eq!(pair.was_isolated, [false; 2]);
+}
+
+#[test]
+fn each_node_tries_a_device_without_known_hosts_once() {
+    let mut pair = Pair::new(1, &[]);
+    assert_eq!(pair.run(40, &|_, _, _| false), [Untested; 2]);
+    assert_eq!(pair.active, 1);
+    pair.run(3_000, &|_, _, _| false);
+    assert_eq!((pair.active, pair.trials), (0, 2));
+}
