@@ -6,6 +6,7 @@ mod candidates;
 pub(crate) mod conditions;
 mod drill;
 mod groups;
+pub(crate) mod measured;
 mod pair;
 mod storage;
 pub(crate) mod traffic;
@@ -91,8 +92,7 @@ pub(crate) struct HealthMonitor {
     pub(crate) started_with: Arc<Valid>,
     /// Virtual addresses that the kernel has as well.
     pub(crate) kernel_addresses: watch::Receiver<Vec<String>>,
-    /// Devices on which hosts answer, group by group.
-    pub(crate) reached: Vec<watch::Receiver<Vec<Name>>>,
+    pub(crate) services: watch::Receiver<Arc<measured::ServiceReport>>,
 }
 
 /// State that the health monitor keeps between polls.
@@ -111,8 +111,8 @@ struct PollState {
     heard_at: Option<Instant>,
     /// What the other node was told first of all: role, links, and which of them lead nowhere.
     posted: Option<(NodeRole, [Vec<Name>; 3])>,
-    /// The failed paths in that message.
-    posted_paths: Vec<u64>,
+    /// The faults in that message.
+    posted_faults: ha::verdict::TrafficFaults,
     /// When hosts were last told who has the virtual addresses, because somebody else had said so.
     defended_at: Option<Instant>,
     /// When that was last written into the log.
@@ -213,6 +213,7 @@ impl HealthMonitor {
             active_is_mute: pair::is_mute(&statuses, peer.as_ref(), &state),
             start_hold: start_hold(&statuses, now),
             interfaces_down: self.interfaces_down(&statuses),
+            unavailable: self.unavailable(&self.interfaces_down(&statuses)),
             lacks_room: storage.trouble(now),
             agreed,
             programmed: if proven { agreed } else { programmed },
@@ -299,8 +300,8 @@ impl PollState {
             &facts.interfaces_reached,
         ];
         let now = (facts.role, links.map(Clone::clone));
-        let paths = std::mem::replace(&mut self.posted_paths, facts.traffic.failed_paths.clone());
-        self.posted.replace(now.clone()) != Some(now) || paths != self.posted_paths
+        let faults = std::mem::replace(&mut self.posted_faults, facts.traffic.clone());
+        self.posted.replace(now.clone()) != Some(now) || faults != self.posted_faults
     }
 
     fn hear(&mut self, redundancy: Option<&vrrp::GroupStatus>, now: Instant) {

@@ -8,6 +8,7 @@ mod context;
 mod hooks;
 mod host;
 mod host_interfaces;
+mod listeners;
 mod netlink;
 mod service_link;
 
@@ -34,7 +35,7 @@ pub(crate) fn start(
             tokio::select! {
                 () = hooks::run(&context, &hooks, &status, shutdown) => {}
                 () = advertise::run(&context) => {}
-                () = host::run(&context, &status) => {}
+                () = host::run(&context, !hooks.is_empty(), &status) => {}
             }
             host::clean_up().await;
         });

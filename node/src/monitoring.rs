@@ -13,6 +13,7 @@ mod conditions;
 mod journal;
 mod peer_losses;
 mod recorder;
+mod services;
 mod state_changes;
 
 use std::path::PathBuf;
@@ -57,6 +58,7 @@ pub(crate) fn start(
     subsystem.spawn("oversight", async move {
         // Cancel safe: each goes on from what is on the disk and agreed on.
         tokio::select! {
+            () = services::run(&ctx.view) => {}
             () = journal::run(&ctx, journal, posts, &board) => {}
             () = journal::follow_peer(&ctx) => {}
             () = writer::keep_journal(&ctx.records) => {}

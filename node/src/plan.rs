@@ -26,7 +26,7 @@ pub(crate) mod redundancy;
 pub(crate) mod router_advertisements;
 pub(crate) mod routes;
 pub(crate) mod service_routes;
-mod virtual_routers;
+pub(crate) mod virtual_routers;
 
 use config::valid::{DeviceInterface, Node, Router, Valid};
 use types::Giid;

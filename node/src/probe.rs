@@ -1,4 +1,4 @@
-//! One-shot reachability probes of tie-breakers (`ha.anchors`), hosts, and the peer on shared interfaces,
+//! One-shot reachability probes of tie-breakers (`ha.anchors`) and of the peer on shared interfaces,
 //! where a standby sends nothing.
 //!
 //! Probes run only after a fault, such as a loss of quorum. A target on a data-plane subnet is probed with
@@ -92,25 +92,6 @@ impl Neighbour {
             false
         })
     }
-}
-
-/// Whether anybody at `addresses` answers on `device`, where `node` has an interface: not for a thread that others wait for.
-pub(crate) fn any_responds(
-    (device, node): (&str, &Node),
-    addresses: &[(VlanId, IpAddr)],
-    clock: Clock,
-) -> bool {
-    let question = |(vlan, address): &(VlanId, IpAddr)| {
-        // Link-local addresses have no subnet of ours: they are asked as by nobody.
-        let source =
-            on_link(*address, node).map_or_else(|| unspecified(*address), |link| link.source);
-        (*vlan, source, *address)
-    };
-    let questions: Vec<_> = addresses.iter().map(question).collect();
-    link::ask(device, &questions, clock).unwrap_or_else(|error| {
-        tracing::debug!(device, %error, "cannot probe on the device");
-        false
-    })
 }
 
 /// The asker without an address (RFC 5227, RFC 4862), which is answered.

@@ -85,6 +85,8 @@ pub(crate) struct NodeView {
     pub(crate) records: RecordsReader,
     /// Written by the thread that exports session records.
     pub(crate) record_collectors: watch::Sender<Vec<proto::ops::RecordCollector>>,
+    /// Written by the task that collects the faults of services.
+    pub(crate) services: watch::Sender<Arc<crate::health::measured::ServiceReport>>,
     pub(crate) exporter: telemetry::Exporter,
 }
 

@@ -12,10 +12,11 @@
 //!                                            └── drift ──► health
 //!
 //! placement:  effective priorities, readiness ──release──► heartbeat thread
-//! tracking:   links, routing, sessions, processes ──penalty──► heartbeat thread
+//! tracking:   links, routing, sessions, processes, services ──penalty──► heartbeat thread
 //! quorum:     HA links, advertisements, tie-breakers ──force quorum──► control group
 //! health:     all of these, ten times a second ──► verdict ──► operators, peer
 //! routing:    FRR ──► RIB ──► forwarding, state group ──► peer's routing and forwarding
+//! services:   NodeView ──► service report ──► tracking, health, alarms
 //! monitoring: NodeView ──► alarms, events, metrics ◄──RPC──► peer
 //! web:        REST, WebSocket, page ──► authorization; sessions ◄──RPC──► peer
 //! telemetry:  NodeView ──► queue ──► OpenTelemetry collector
@@ -158,6 +159,7 @@ struct Parts {
     data_directory: PathBuf,
     frr_directory: PathBuf,
     dnsmasq_program: PathBuf,
+    unchecked_devices: Vec<String>,
     process: Process,
     site: Site,
     clock: Clock,
@@ -212,6 +214,7 @@ fn start(
         data_directory: bootstrap.data_directory.clone(),
         frr_directory: bootstrap.frr_directory.clone(),
         dnsmasq_program: bootstrap.dnsmasq_program.clone(),
+        unchecked_devices: bootstrap.unchecked_devices.clone(),
         process,
         site,
         clock,

@@ -107,7 +107,7 @@ function header() {
     h("button.small", { onclick: () => logOut() }, "Log out"),
   );
   const isGrave = ["split-brain", "no-quorum"].includes(judged?.verdict);
-  const urgent = judged?.checks.filter((it) => isGrave || ["next-hop", "nat-ports", "session-table", "virtual-mac"].includes(it.name)) ?? [];
+  const urgent = judged?.checks.filter((it) => isGrave || ["next-hop", "nat-ports", "session-table", "virtual-mac", "services"].includes(it.name)) ?? [];
   fill(document.querySelector("#banner"), (isGrave || urgent.length > 0) && `${judged.verdict}: ${urgent.map((it) => it.found).join("; ")}`);
   main.classList.toggle("old", isOld);
   document.title = [judged?.verdict, routerName(), "Tandem"].filter(Boolean).join(" · ");

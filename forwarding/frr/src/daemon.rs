@@ -51,6 +51,8 @@ pub enum Daemon {
 pub struct DaemonState {
     /// Its process and since when it runs; `None` while it does not.
     pub running: Option<(u32, Instant)>,
+    /// When it started, or last answered a poll.
+    pub answered_at: Instant,
     /// How often it has ended by itself, or could not be started.
     pub failures: u32,
     /// When that was last, and what is known of it.
@@ -130,7 +132,6 @@ struct Process {
     child: Child,
     /// What it has been told.
     text: Vec<Stanza>,
-    heard_at: Instant,
     last_words: watch::Receiver<String>,
     _log: JoinSet<()>,
 }
@@ -169,10 +170,10 @@ impl Supervised {
                     clock,
                 ));
                 self.state.running = child.id().map(|id| (id, now));
+                self.state.answered_at = now;
                 self.process = Some(Process {
                     child,
                     text: text.to_vec(),
-                    heard_at: now,
                     last_words,
                     _log: log,
                 });
@@ -199,13 +200,10 @@ impl Supervised {
 
     /// It was asked, and `has_answered` or not. Whether it hangs, and has been killed for it.
     pub(crate) fn hangs(&mut self, daemon: Daemon, has_answered: bool, now: Instant) -> bool {
-        let Some(process) = &mut self.process else {
-            return false;
-        };
         if has_answered {
-            process.heard_at = now;
+            self.state.answered_at = now;
         }
-        let hangs = now - process.heard_at > HANG_TIMEOUT;
+        let hangs = self.process.is_some() && now - self.state.answered_at > HANG_TIMEOUT;
         if hangs {
             self.fail(
                 daemon,

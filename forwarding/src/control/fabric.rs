@@ -52,6 +52,11 @@ impl FabricHandle<'_> {
         *self.0.shared.fabric.deaf.lock() = interfaces;
     }
 
+    /// Names the interfaces that pass no traffic although they have a carrier. The fabric treats their links as down.
+    pub fn set_isolated(self, interfaces: Vec<Giid>) {
+        *self.0.shared.fabric.isolated.lock() = interfaces;
+    }
+
     /// What the other node sends by these interfaces is known to arrive, though it stands by there: sessions that leave by
     /// them may be offered to it.
     pub fn set_peer_verified(self, interfaces: Vec<Giid>) {

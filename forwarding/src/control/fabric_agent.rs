@@ -282,6 +282,7 @@ impl FabricAgent {
             let inner = &self.context;
             let has_link = is_of_interest
                 && *device != Device::NONE
+                && !inner.shared.fabric.isolated.lock().contains(&id)
                 && *carriers
                     .entry(device.ifindex)
                     .or_insert_with(|| inner.devices.link_state(&interface.plan).oper_up);

@@ -73,6 +73,8 @@ pub(crate) struct Fabric {
     lanes: Mutex<HashMap<Giid, Arc<InterfaceUsage>>>,
     /// See [`crate::FabricHandle::set_peer_unheard`].
     pub(crate) deaf: Mutex<Vec<Giid>>,
+    /// See [`crate::FabricHandle::set_isolated`].
+    pub(crate) isolated: Mutex<Vec<Giid>>,
     /// Set once, on a node that has a peer.
     pub(crate) channel: OnceLock<PeerChannel>,
 }

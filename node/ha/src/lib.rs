@@ -1,6 +1,7 @@
 //! High-availability decisions and status, as state machines without I/O.
 //!
 //! - [`readiness`]: the state of one node and why it is not ready.
+//! - [`measured`]: the faults of services and shared links.
 //! - [`verdict`]: the health of the pair.
 //! - [`coverage`]: whether the session table is complete.
 //! - [`survivor`]: whether to force quorum without the peer.
@@ -17,6 +18,7 @@ pub mod drift;
 pub mod drill;
 pub mod explain;
 pub mod lag;
+pub mod measured;
 pub mod placement;
 pub mod readiness;
 pub mod report;

@@ -24,6 +24,7 @@ use self::budget::{BUDGET, Budget};
 pub use self::effective_priority::EffectivePriority;
 pub use self::next_action::NextAction;
 pub use self::policy::{Hours, Policy};
+use crate::measured::Impact;
 
 /// Who gets the role knows why from the next heartbeat.
 const WORD: Duration = Duration::from_millis(100);
@@ -37,6 +38,8 @@ pub const RETURN: Duration = Duration::from_secs(5);
 const UNHEARD: Duration = Duration::from_millis(500);
 /// For a node that has more links to get the sessions that it lacks.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a node that has a VLAN or an essential service which this one lacks. Detecting those takes longer.
+const OUTAGE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// For both nodes to have seen the same carrier: a switch that restarts gives both links back.
 const CARRIER: Duration = Duration::from_millis(100);
 
@@ -127,6 +130,8 @@ pub struct Facts {
     pub successor: PeerReadiness,
     /// How long after a loss here the other node has noticed if it has the same.
     pub doubt: Duration,
+    /// The most severe fault of a service on this node. An isolated VLAN counts as essential.
+    pub fault: Option<Impact>,
     /// What an operator wants.
     pub wish: PlacementRequest,
     /// The other node relies on all tracked neighbours, and hears this one on all shared networks.
@@ -147,6 +152,8 @@ struct Arrival {
     at: Instant,
     /// What was out of reach then, and has been ever since.
     lost: u16,
+    /// The part of [`Facts::fault`] that has lasted since then.
+    fault: Option<Impact>,
     /// Since when less is.
     healed_since: Option<Instant>,
     /// How many links the other node lacked then.
@@ -234,10 +241,12 @@ impl Placement {
         let mut arrival = before.unwrap_or(Arrival {
             at: since,
             lost: facts.ours.lost,
+            fault: facts.fault,
             healed_since: None,
             links_down_there: facts.theirs.map_or(0, |theirs| theirs.links_down),
             was_ordered: false,
         });
+        arrival.fault = arrival.fault.min(facts.fault);
         arrival.was_ordered |= facts.wish == PlacementRequest::Here;
         if arrival.was_ordered && now - since < ORDERED {
             arrival.lost = arrival.lost.max(facts.ours.lost);
@@ -295,10 +304,16 @@ impl Placement {
         now: Instant,
     ) -> NextAction {
         let outweighed_since = *self.outweighed_since.get_or_insert(now);
-        let is_able = has_more_links && facts.successor >= PeerReadiness::Able;
+        let has_outage = facts.fault == Some(Impact::Essential) && !facts.is_worked_on;
+        let sync_timeout = if has_outage {
+            OUTAGE_SYNC_TIMEOUT
+        } else {
+            SYNC_TIMEOUT
+        };
+        let is_able = (has_more_links || has_outage) && facts.successor >= PeerReadiness::Able;
         self.able_since = is_able.then(|| self.able_since.unwrap_or(now));
         let able_since = self.able_since;
-        let was_so_then = facts.ours.lost <= arrival.lost;
+        let was_so_then = facts.ours.lost <= arrival.lost && facts.fault <= arrival.fault;
         // Who is worked on still serves a link that nobody else has.
         let for_now = facts.wish == PlacementRequest::HereForNow && !has_more_links;
         // Whoever gave the order did not know of links that are back there since.
@@ -312,7 +327,7 @@ impl Placement {
             NextAction::Doubts
         } else if facts.successor >= PeerReadiness::Fit {
             NextAction::Leaves
-        } else if able_since.is_some_and(|since| now - since >= SYNC_TIMEOUT) {
+        } else if able_since.is_some_and(|since| now - since >= sync_timeout) {
             // Sessions that it lacks are fewer than the packets that get lost here.
             NextAction::Leaves
         } else {

@@ -106,6 +106,8 @@ pub struct Facts {
     pub start_hold: Duration,
     /// Interfaces of the redundancy group that are down.
     pub interfaces_down: Vec<Name>,
+    /// A description of each service or VLAN that does not work on this node.
+    pub unavailable: Vec<String>,
     /// Why the store cannot write now, if so.
     pub lacks_room: Option<String>,
     /// What the cluster agreed on, as applied here.
@@ -170,6 +172,11 @@ pub enum Reason {
     },
     /// The node has just started, and does not take over until its hold time ends.
     StartHold,
+    /// A service or VLAN does not work on this node.
+    Unavailable {
+        /// What is wrong.
+        what: String,
+    },
 }
 
 impl fmt::Display for Reason {
@@ -182,7 +189,8 @@ impl fmt::Display for Reason {
                     "configuration {committed} is committed, {running} is running"
                 )
             }
-Self::StartHold => f.write_str("the VRRP hold time after startup has not ended"),
+            Self::Unavailable { what } => f.write_str(what),
+            Self::StartHold => f.write_str("the VRRP hold time after startup has not ended"),
             Self::PeerSilent => f.write_str("the peer is silent on every HA link"),
             Self::GroupStopped { group, why } => write!(
                 f,
@@ -224,10 +232,15 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    /// Whether nothing is missing but links.
+    /// Whether nothing is missing but links and services.
     pub fn holds_everything(&self) -> bool {
-        let is_link = |reason: &Reason| matches!(reason, Reason::InterfaceDown { .. });
-        self.reasons.iter().all(is_link)
+        let keeps_state = |reason: &Reason| {
+            matches!(
+                reason,
+                Reason::InterfaceDown { .. } | Reason::Unavailable { .. }
+            )
+        };
+        self.reasons.iter().all(keeps_state)
     }
 }
 
@@ -254,6 +267,12 @@ fn reasons(facts: &Facts) -> Vec<Reason> {
             interface: interface.clone(),
         });
     }
+    reasons.extend(
+        facts
+            .unavailable
+            .iter()
+            .map(|it| Reason::Unavailable { what: it.clone() }),
+    );
     if !facts.peer_heard {
         reasons.push(Reason::PeerSilent);
     }
@@ -302,6 +321,7 @@ fn role(facts: &Facts, reasons: &[Reason]) -> NodeRole {
         | Reason::ConfigurationBehind { .. }
         | Reason::PeerSilent
         | Reason::StartHold
+        | Reason::Unavailable { .. }
         | Reason::GroupStopped { .. }
         | Reason::NoLeader { .. }
         | Reason::SessionsUnheard

@@ -122,16 +122,18 @@ pub enum Check {
     NextHop,
     /// Frames to each virtual MAC address reach the active node.
     VirtualMac,
+    /// Every service works, on both nodes.
+    Services,
 }
 
 impl Check {
     /// In their order.
     #[rustfmt::skip]
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::Maintenance, Self::Roles, Self::Quorum, Self::Groups, Self::Peer, Self::Standby, Self::HaLinks, Self::Witness,
         Self::Interfaces, Self::Devices, Self::Neighbors, Self::Conditions, Self::Addresses, Self::Configuration, Self::Replication, Self::Refusals,
         Self::Drift, Self::Storage, Self::Candidates, Self::Drill, Self::Clocks, Self::Routing,
-        Self::NatPorts, Self::SessionTable, Self::NextHop, Self::VirtualMac,
+        Self::NatPorts, Self::SessionTable, Self::NextHop, Self::VirtualMac, Self::Services,
     ];
 
     /// The word that commands print.
@@ -163,6 +165,7 @@ impl Check {
             Self::SessionTable => "session-table",
             Self::NextHop => "next-hop",
             Self::VirtualMac => "virtual-mac",
+            Self::Services => "services",
         }
     }
 }
@@ -180,6 +183,8 @@ pub struct Failed {
     pub next_step: String,
     /// Nothing is lost for it if the role goes to the other node.
     pub may_go: bool,
+    /// The alarm that reports it, if that is not named after the check.
+    pub alarm: Option<String>,
 }
 
 /// A configuration change that takes effect only after a restart.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ha::verdict::{GroupFacts, Untried};
-use types::{Instant, Name, PeerState};
+use types::{Giid, Instant, Name, PeerState};
 use vrrp::{GroupStatus, MemberStatus, NeighborStatus, Standing, StateName};
 
 use super::pair::claimed;
@@ -31,6 +31,9 @@ impl HealthMonitor {
                 .flat_map(|member| member.interfaces.iter().copied())
                 .collect(),
         );
+        self.data_plane
+            .fabric()
+            .set_isolated(statuses.iter().flat_map(|it| isolated(it)).collect());
         let answered = statuses.iter().flat_map(|status| answered_there(status));
         // A neighbour on one VLAN of a trunk proves nothing about the others.
         let answered = answered.filter(|member| member.interfaces.len() == 1);
@@ -179,6 +182,37 @@ pub(super) fn deaf_devices(status: &GroupStatus, now: Instant) -> Vec<Name> {
     // Once for both families.
     devices.dedup();
     devices
+}
+
+/// The devices on which advertisements are missing although other frames pass.
+pub(super) fn reached_devices(status: &GroupStatus, now: Instant) -> Vec<Name> {
+    let works = |member: &MemberStatus| {
+        status
+            .link_checks
+            .networks
+            .get(&member.giid)
+            .is_some_and(|it| it.passes_frames())
+    };
+    let mut devices = deaf_devices(status, now);
+    devices.retain(|name| {
+        status
+            .members
+            .iter()
+            .any(|it| it.device == name.as_str() && works(it))
+    });
+    devices
+}
+
+/// The interfaces that fail their link check, or whose whole device does.
+fn isolated(status: &GroupStatus) -> impl Iterator<Item = Giid> {
+    status.members.iter().flat_map(move |member| {
+        let interfaces = member.interfaces.iter().copied();
+        let is_dead = !member.link_up
+            && interfaces
+                .clone()
+                .any(|it| status.link_checks.is_isolated(it));
+        interfaces.filter(move |it| is_dead || status.link_checks.is_isolated(*it))
+    })
 }
 
 /// The UDP port of a group's heartbeats, if they pass both ways on no HA link.

@@ -13,7 +13,7 @@ use raft::{GroupStatus, Health, MemberKind, MemberRole, MemberStatus, StorageHea
 use types::{Epoch, Instant, PeerState, Revision};
 use vrrp::{GroupStatus as Redundancy, Standing};
 
-use super::groups::deaf_devices;
+use super::groups::{deaf_devices, reached_devices};
 use super::{HealthMonitor, PollState};
 use crate::configuration::restart;
 use crate::process::site::Peer;
@@ -55,10 +55,9 @@ impl HealthMonitor {
                 .iter()
                 .flat_map(|status| deaf_devices(status, now))
                 .collect(),
-            interfaces_reached: self
-                .reached
+            interfaces_reached: redundancy
                 .iter()
-                .flat_map(|it| it.borrow().clone())
+                .flat_map(|status| reached_devices(status, now))
                 .collect(),
             neighbors_lost: redundancy
                 .iter()

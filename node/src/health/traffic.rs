@@ -33,17 +33,16 @@ impl HealthMonitor {
             }
             last.1.is_some_and(|at| now - at < RECENT)
         };
+        let (measured, running) = (Some(self.measurements()), self.running.borrow().clone());
         let routing = self.routing.borrow();
         let forwards = self.roles.is_active() || self.roles.first().is_none();
         let mut names: Vec<_> = routing.unreachable.iter().take(NAMED).cloned().collect();
         if routing.unreachable.len() > NAMED {
             names.push(format!("and {} more", routing.unreachable.len() - NAMED));
         }
-        names.extend(crate::dhcp::missing_default_route(
-            &self.running.borrow(),
-            &self.site,
-        ));
+        names.extend(crate::dhcp::missing_default_route(&running, &self.site));
         TrafficFaults {
+            measured,
             nat_exhausted: is_rising(DropReason::NatExhausted),
             table_full: is_rising(DropReason::SessionTableFull),
             virtual_mac_blocked: self.virtual_mac_blocked(),

@@ -55,8 +55,18 @@ pub(super) fn ticker() -> Interval {
     ticker
 }
 
+/// The program behind one port of a host service.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Listener {
+    pub(crate) is_open: bool,
+    /// A hook may run the program only while this node is active.
+    pub(crate) may_follow_role: bool,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Status {
+    /// By the name and port of the host service.
+    pub(crate) listeners: BTreeMap<String, Listener>,
     /// Why a device cannot be configured, by its name.
     pub(crate) device_errors: BTreeMap<String, String>,
     /// The failures of the last role change, by redundancy group.

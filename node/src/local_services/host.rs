@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use types::Instant;
 
 use super::context::{Context, Status, ticker};
-use super::host_interfaces;
 use super::service_link::{self, ServiceLink};
+use super::{host_interfaces, listeners};
 use crate::plan::{self, host_services::HostServices};
 use crate::process::site::Site;
 
@@ -37,7 +37,7 @@ pub(super) async fn clean_up() {
     }
 }
 
-pub(super) async fn run(context: &Context, status: &watch::Sender<Status>) {
+pub(super) async fn run(context: &Context, has_hooks: bool, status: &watch::Sender<Status>) {
     let Context {
         site, punt, clock, ..
     } = context;
@@ -70,6 +70,8 @@ pub(super) async fn run(context: &Context, status: &watch::Sender<Status>) {
         }
         if has_changed || clock.now() >= next_repair {
             repair(node, &mut link, status).await;
+            let listeners = listeners::check(&link.services, has_hooks);
+            status.send_modify(|status| status.listeners = listeners);
             next_repair = clock.now() + REPAIR_INTERVAL;
         }
     }

@@ -1,19 +1,18 @@
 //! Evaluates this node's alarm conditions, named as in the alarm catalog.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use alarms::{Condition, Key, Reading};
 use ha::placement::NextAction;
 use ha::verdict::Check;
-use proto::ops::{BgpNeighbor, ClusterMember, PeerPath};
+use proto::ops::{BgpNeighbor, ClusterMember};
 use raft_state::Trial;
 
 use crate::process::format::millis;
 use crate::status::NodeView;
 use crate::status::interfaces::answer_interfaces;
 use crate::status::members::answer_members;
-use crate::status::peers::answer_peers;
 use crate::status::routing::answer_routing;
 use crate::status::tables::table_usage;
 
@@ -39,13 +38,9 @@ pub(super) fn all(ctx: &NodeView) -> Vec<Condition> {
     found.tables();
     found.members();
     found.interfaces();
-    found.local_services();
+    found.services();
     found.routing();
-    found.peers();
-    found.onlookers();
-    for fault in ctx.dhcp.faults() {
-        found.of_node(fault.kind, &fault.subject, fault.message);
-    }
+    found.api_sessions();
     if ctx.records.kept.borrow().is_dropping {
         found.of_node(
             "metrics-dropped",
@@ -125,16 +120,8 @@ impl ConditionList<'_> {
         })
     }
 
-    /// The API over HTTPS, and the collector.
-    fn onlookers(&mut self) {
+    fn api_sessions(&mut self) {
         let ctx = self.ctx;
-        if let Some(why) = ctx.web.trouble() {
-            self.of_node(
-                "api-unavailable",
-                "",
-                format!("the API is not served: {why}"),
-            );
-        }
         let alone = ctx.web.census().unreplicated;
         let valid = ctx.valid();
         let is_wanted = valid
@@ -145,13 +132,6 @@ impl ConditionList<'_> {
                 "api-sessions-unreplicated",
                 "",
                 "recoverable WebSocket sessions are on this node only".to_owned(),
-            );
-        }
-        if let Some(why) = ctx.exporter.trouble() {
-            self.of_node(
-                "collector-unreachable",
-                "",
-                format!("cannot export telemetry to the collector: {why}"),
             );
         }
     }
@@ -166,6 +146,7 @@ impl ConditionList<'_> {
     /// Both nodes judge the whole pair, so what both find has one key.
     fn checks(&mut self) {
         let mut failed = self.ctx.verdict.borrow().judgement.failed.clone();
+        failed.retain(|it| it.alarm.is_none());
         // No node is active while a starting node listens for other routers.
         let now = self.ctx.clock.now();
         if !self.ctx.roles.is_active()
@@ -297,17 +278,16 @@ impl ConditionList<'_> {
         }
     }
 
-    fn local_services(&mut self) {
-        let status = self.ctx.local_services.borrow().clone();
-        for (device, error) in status.device_errors {
-            self.of_node(
-                "host-link-failed",
-                &device,
-                format!("device {device}: {error}"),
-            );
-        }
-        for (group, error) in status.hook_errors {
-            self.of_node("hook-failed", &group, error);
+    fn services(&mut self) {
+        let report = Arc::clone(&self.ctx.services.borrow());
+        for fault in &report.faults {
+            let is_of_router = super::services::OF_ROUTER.contains(&fault.kind.as_str());
+            let add = if is_of_router {
+                Self::of_router
+            } else {
+                Self::of_node
+            };
+            add(self, &fault.kind, &fault.subject, fault.message.clone());
         }
     }
 
@@ -330,18 +310,6 @@ impl ConditionList<'_> {
     }
 
     fn routing(&mut self) {
-        let next_hops = std::sync::Arc::clone(&self.ctx.routing.borrow().routing.next_hops);
-        for hop in next_hops.dead.intersection(&next_hops.probed) {
-            let subject = format!("{} on {}", hop.neighbor, hop.interface);
-            self.of_node(
-                "gateway-down",
-                &subject,
-                format!("gateway {} fails its probes", hop.neighbor),
-            );
-        }
-        for (subject, message) in crate::status::service_paths::failed_paths(self.ctx) {
-            self.of_router("service-path-down", &subject, message);
-        }
         let routing = answer_routing(self.ctx);
         for it in routing
             .bgp_neighbors
@@ -364,32 +332,6 @@ impl ConditionList<'_> {
                 &it.name,
                 format!("{} has exited unexpectedly", it.name),
             );
-        }
-    }
-
-    fn peers(&mut self) {
-        let paths = answer_peers(self.ctx).paths;
-        let mut by_peer = BTreeMap::<_, Vec<&PeerPath>>::new();
-        for path in paths.iter().filter(|it| it.status != "standby") {
-            by_peer.entry(&path.peer).or_default().push(path);
-        }
-        for (peer, paths) in by_peer {
-            if paths.iter().all(|it| it.status != "up") {
-                self.of_router(
-                    "peer-unreachable",
-                    peer,
-                    format!("peer {peer} is not reachable"),
-                );
-                continue;
-            }
-            for it in paths.iter().filter(|it| it.status != "up") {
-                let path = format!("{} by {}", it.destination, it.interface);
-                self.of_router(
-                    "peer-path-down",
-                    &path,
-                    format!("the path to peer {peer} at {path} is {}", it.status),
-                );
-            }
         }
     }
 }

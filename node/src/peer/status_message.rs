@@ -1,5 +1,6 @@
 //! Encodes and decodes the status message that each node sends to its peer.
 
+use ha::measured::Measurements;
 use ha::report::Report;
 use raft_state::Versioned;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,15 @@ const TABLE_FULL: u8 = 2;
 const NO_NEXT_HOP: u8 = 3;
 const VIRTUAL_MAC_BLOCKED: u8 = 4;
 const FAILED_PATHS: u8 = 5;
+const MEASUREMENTS: u8 = 6;
+
+/// The value of the extension [`MEASUREMENTS`].
+#[derive(Debug, Deserialize, Serialize)]
+struct Measured(Measurements);
+
+impl Versioned for Measured {
+    const VERSION: u8 = 1;
+}
 
 /// The status that a node sends to its peer. Add fields as extensions of [`Versioned`], which every build skips
 /// if it does not know them; a peer ignores a status with another version byte.
@@ -43,11 +53,17 @@ impl Versioned for Notice {
                 .collect();
             extensions::put(out, FAILED_PATHS, &ids);
         }
+        if let Some(Ok(bytes)) = faults.measured.clone().map(|it| Measured(it).encode()) {
+            extensions::put(out, MEASUREMENTS, &bytes);
+        }
     }
 
     fn read_extensions(&mut self, fields: Extensions<'_>) -> Result<(), raft_state::SnapshotError> {
         let (ids, _) = fields.get(FAILED_PATHS).unwrap_or_default().as_chunks();
         self.0.facts.traffic = ha::verdict::TrafficFaults {
+            measured: fields
+                .get(MEASUREMENTS)
+                .and_then(|it| Some(Measured::decode(it).ok()?.0)),
             failed_paths: ids.iter().copied().map(u64::from_be_bytes).collect(),
             nat_exhausted: fields.get(NAT_EXHAUSTED).is_some(),
             table_full: fields.get(TABLE_FULL).is_some(),

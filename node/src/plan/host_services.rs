@@ -78,6 +78,14 @@ impl HostServices {
             .filter(|ip| self.on(*ip).any(|it| it.kind == HostServiceType::Web))
     }
 
+    /// The transports that have exactly one port, once for each address.
+    pub(crate) fn single_ports(&self) -> impl Iterator<Item = (HostServiceType, Protocol, u16)> {
+        self.by_address.values().flatten().flat_map(|service| {
+            let single = service.transports.iter().filter(|it| it.ports.len() == 1);
+            single.map(|it| (service.kind, it.protocol, *it.ports.start()))
+        })
+    }
+
     /// Whether a service has this endpoint. A later fragment has no port, and matches any.
     pub(crate) fn offers(&self, address: IpAddr, protocol: Protocol, port: Option<u16>) -> bool {
         self.on(address).any(|it| it.covers(protocol, port))

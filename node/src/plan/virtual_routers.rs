@@ -101,7 +101,7 @@ fn announced(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> {
 }
 
 /// The source of IPv4 advertisements: the first utility address.
-pub(super) fn source_v4(interface: &NetworkInterface) -> Option<Ipv4Addr> {
+pub(crate) fn source_v4(interface: &NetworkInterface) -> Option<Ipv4Addr> {
     interface
         .addresses
         .iter()

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ha::measured::Impact;
 use ha::placement::{
     EffectivePriority, Facts, GroupAffinity, NextAction, PeerReadiness, Placement,
     PlacementRequest, Policy,
@@ -11,7 +12,7 @@ use ha::verdict::NodeFacts;
 use raft::Control;
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
-use types::{Giid, Instant, SwitchoverReason};
+use types::{Instant, SwitchoverReason};
 use vrrp::{GroupStatus, Standing, StateName};
 
 use crate::configuration::running::Running;
@@ -26,6 +27,8 @@ use crate::roles::switchover::{Role, successor, would_lose_something};
 const INTERVAL: Duration = Duration::from_millis(50);
 /// A node that gave the role away because it reached less says a little later what it does not reach.
 const UNSAID: Duration = Duration::from_secs(5);
+/// The nodes notice that a service has failed or recovered on both within this time of each other.
+const SERVICE_DOUBT: Duration = Duration::from_secs(4);
 /// For the other node to take the role.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -47,8 +50,6 @@ pub(crate) struct PlacementTask {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) verdict: watch::Receiver<Verdict>,
-    /// Where this node is cut off.
-    pub(crate) cut_off: watch::Receiver<BTreeSet<Giid>>,
     pub(crate) view: watch::Sender<View>,
 }
 
@@ -180,7 +181,14 @@ impl PlacementTask {
         let active = last.filter(|last| last.to == StateName::Active && is_ours);
         let active_since = active.map(|last| last.decided_at);
         let parting = status.peer.and_then(|peer| peer.parting);
-        let cut_off = self.cut_off.borrow().clone();
+        let services = verdict.pair.iter().flat_map(|it| it.here.service_faults());
+        let service = services
+            .map(|it| it.impact)
+            .filter(|it| it.is_local())
+            .max();
+        let is_isolated = status
+            .interfaces()
+            .any(|it| status.link_checks.is_isolated(it));
         let had_for = active_since.map(|since| self.clock.now() - since);
         let is_unsaid = parting == Some(SwitchoverReason::OutOfReach) && had_for < Some(UNSAID);
         let judgement = &verdict.judgement;
@@ -190,16 +198,17 @@ impl PlacementTask {
             (Ok(_), Some(_)) if !judgement.failed.iter().any(would_lose_something) => {
                 PeerReadiness::Whole
             }
-            (Ok(_), Some(told)) if self.is_fit(status, told, &cut_off) => PeerReadiness::Fit,
+            (Ok(_), Some(told)) if self.is_fit(status, told) => PeerReadiness::Fit,
             (Ok(_), Some(_) | None) => PeerReadiness::Able,
         };
         Facts {
             active_since,
-            ours: worth_here(status).without(cut_off.len()),
+            ours: worth_here(status),
             theirs: worth_there(status),
             theirs_at_best: self.worth_at_best(),
             successor,
-            doubt: status.doubt,
+            doubt: service.map_or(status.doubt, |_| status.doubt.max(SERVICE_DOUBT)),
+            fault: is_isolated.then_some(Impact::Essential).or(service),
             wish: self.wish(parting, active_since),
             reaches_all: !is_unsaid
                 && told.is_some_and(|told| {
@@ -246,7 +255,7 @@ impl PlacementTask {
 
     /// Whether the other node has all sessions and interfaces. That it does not hear this one where this one is cut off
     /// says nothing against it.
-    fn is_fit(&self, status: &GroupStatus, told: &NodeFacts, silent: &BTreeSet<Giid>) -> bool {
+    fn is_fit(&self, status: &GroupStatus, told: &NodeFacts) -> bool {
         let running = self.running.borrow();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         let Some((router, here)) = located else {
@@ -257,11 +266,14 @@ impl PlacementTask {
         };
         let neighbors = status.weighed_by();
         let lost = neighbors.filter(|neighbor| neighbor.standing == Standing::Lost);
-        let without = status.members.iter().filter(|member| !member.link_up);
+        let without = status
+            .members
+            .iter()
+            .filter(|it| !it.link_up || status.link_checks.is_isolated(it.giid));
         let devices = lost.map(|lost| &lost.device);
         let devices = devices.chain(without.map(|member| &member.device));
         let cut_off = devices.filter_map(|device| link_of(here, device));
-        let cut_off: BTreeSet<_> = cut_off.chain(silent.iter().copied()).collect();
+        let cut_off: BTreeSet<_> = cut_off.collect();
         let mut deaf = told.interfaces_deaf.iter();
         let is_of_group = |link| {
             status

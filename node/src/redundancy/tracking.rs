@@ -1,9 +1,10 @@
 //! Polls the local conditions that redundancy groups track: interfaces, routing, session replication and
-//! processes.
+//! processes. Failed services add to the same penalty, without configuration.
 //!
 //! A condition is debounced like a tracked neighbour: it fails after three polls and recovers after ten or
 //! more.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{Condition, Node, Placement, Router, Vrrp};
@@ -15,6 +16,7 @@ use vrrp::{PriorityPenalty, Tracked, Tracker};
 use crate::configuration::running::Running;
 use crate::health::Verdict;
 use crate::health::conditions::ConditionStatus;
+use crate::health::measured::ServiceReport;
 use crate::plan;
 use crate::process::site::Site;
 use crate::roles::Roles;
@@ -26,6 +28,8 @@ const QUICK: Duration = Duration::from_millis(100);
 const SLOW: Duration = Duration::from_millis(500);
 /// A provider that comes back has sessions with both nodes within this time of each other.
 const CONNECTING: Duration = Duration::from_secs(5);
+/// For a crashed daemon to restart before its service counts against the active node.
+const RESTART: Duration = Duration::from_millis(1_400);
 /// Bytes of a process's name that the kernel keeps.
 const NAME: usize = 15;
 
@@ -38,6 +42,7 @@ pub(crate) struct ConditionTracker {
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) verdict: watch::Receiver<Verdict>,
     pub(crate) routing: watch::Receiver<routing::View>,
+    pub(crate) services: watch::Receiver<Arc<ServiceReport>>,
     pub(crate) found: watch::Sender<Vec<ConditionStatus>>,
 }
 
@@ -48,11 +53,13 @@ impl ConditionTracker {
     /// Until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut groups: Vec<_> = self.roles.iter().map(|it| (it, Trackers::new())).collect();
+        let mut failing_since = None;
         loop {
+            let services = self.service_penalty(&mut failing_since);
             let (running, mut found) = (self.running.borrow().clone(), Vec::new());
             if let Ok(here) = plan::locate(&running.valid, &self.site.router, &self.site.node) {
                 for (role, trackers) in &mut groups {
-                    found.extend(self.look(role, here, trackers));
+                    found.extend(self.look(role, here, trackers, services));
                 }
             }
             self.found.send_replace(found);
@@ -69,11 +76,26 @@ impl ConditionTracker {
         }
     }
 
+    /// A single-node router has no penalty, because it cannot compare its services with those of another router.
+    fn service_penalty(&self, failing_since: &mut Option<Instant>) -> PriorityPenalty {
+        let weight = ha::measured::penalty(&self.services.borrow().faults);
+        let (now, mut penalty) = (self.clock.now(), PriorityPenalty::default());
+        *failing_since =
+            (weight > 0 && self.site.peer().is_some()).then(|| failing_since.unwrap_or(now));
+        match *failing_since {
+            Some(since) if now - since >= RESTART => penalty.lost = weight,
+            Some(_) => penalty.doubtful = weight,
+            None => {}
+        }
+        penalty
+    }
+
     fn look(
         &self,
         role: &Role,
         here: (&Router, &Node),
         trackers: &mut Trackers,
+        services: PriorityPenalty,
     ) -> Vec<ConditionStatus> {
         let (mut before, mut found) = (std::mem::take(trackers), Vec::new());
         for (condition, weight) in concerning(role, here) {
@@ -107,7 +129,7 @@ impl ConditionTracker {
             self.tell(found);
         }
         let handicap = PriorityPenalty::of(found.iter().map(|it| it.tracked));
-        role.redundancy.weigh(handicap);
+        role.redundancy.weigh(handicap.and(services));
         found
     }
 

@@ -96,6 +96,7 @@ pub(crate) fn would_lose_something(failed: &Failed) -> bool {
         | Check::Configuration
         | Check::Replication
         | Check::Routing
+        | Check::Services
         | Check::Drift => true,
         // Without its control group a node has every session all the same.
         Check::Groups => failed.verdict != Verdict::Degraded,

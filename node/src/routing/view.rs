@@ -19,6 +19,9 @@ use crate::plan::routes::Intent;
 /// A daemon that has ended counts as well again when the next one has run for so long.
 const RECOVERED: Duration = Duration::from_secs(5);
 
+/// A daemon that answers no poll for this long is reported, well before it is restarted.
+const UNRESPONSIVE: Duration = Duration::from_secs(10);
+
 /// One moment. A clone is cheap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
@@ -148,6 +151,16 @@ impl StackView {
                 .is_some_and(|(_, since)| now.saturating_since(since) > RECOVERED);
             (!is_well).then(|| RoutingFault::Daemon(format!("{daemon} {why}")))
         });
+        // The daemons are polled in turn, so a hung one delays the answers of all.
+        let is_hung =
+            self.status.daemons.values().any(|it| {
+                it.running.is_some() && now.saturating_since(it.answered_at) > UNRESPONSIVE
+            });
+        let hung = is_hung.then(|| {
+            RoutingFault::Daemon(format!(
+                "a routing daemon has not answered for {UNRESPONSIVE:?}"
+            ))
+        });
         let holding = self
             .protocols
             .iter()
@@ -166,6 +179,7 @@ impl StackView {
         let neighbors = absent.map(|(_, words)| RoutingFault::Neighbor(words.clone()));
         let copy = here.replica.is_behind(now).then_some(RoutingFault::Copy);
         daemons
+            .chain(hung)
             .chain(protocols)
             .chain(neighbors)
             .chain(copy)

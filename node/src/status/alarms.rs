@@ -126,6 +126,7 @@ pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(Key, Alarm)> {
                 .to_owned(),
             seen_by: alarm.holders.iter().cloned().collect(),
             acknowledged_by,
+            caused_by: None,
             comment: comment.unwrap_or_default(),
             shelved: shelves
                 .as_ref()
@@ -133,7 +134,23 @@ pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(Key, Alarm)> {
         };
         (key.clone(), row)
     };
-    all.into_iter().map(row).collect()
+    let mut all: Vec<_> = all.into_iter().map(row).collect();
+    link_causes(
+        all.iter_mut()
+            .map(|(_, it)| it)
+            .filter(|it| it.shelved.is_none())
+            .collect(),
+    );
+    all
+}
+
+fn link_causes(shown: Vec<&mut Alarm>) {
+    let kinds: Vec<_> = shown.iter().map(|it| it.kind.as_str()).collect();
+    let causes = alarms::root_causes(&kinds).into_iter();
+    let ids: Vec<_> = causes.map(|it| Some(shown.get(it?)?.id.clone())).collect();
+    for (alarm, id) in shown.into_iter().zip(ids) {
+        alarm.caused_by = id;
+    }
 }
 
 pub(crate) fn alarm_shelves<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<Shelves<'a>> {

@@ -95,7 +95,16 @@ pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<Failed>) -> Vec<FailedCh
         },
         (_, Some(_) | None) => failed,
     };
-    failed.into_iter().map(with_way_on).map(check).collect()
+    let kinds: Vec<_> = failed
+        .iter()
+        .map(|it| it.alarm.as_deref().unwrap_or(it.check.as_str()))
+        .collect();
+    let causes = alarms::root_causes(&kinds);
+    let row = |(failed, cause): (Failed, Option<usize>)| FailedCheck {
+        caused_by: cause.and_then(|it| it.try_into().ok()),
+        ..check(with_way_on(failed))
+    };
+    failed.into_iter().zip(causes).map(row).collect()
 }
 
 fn storage_status(ctx: &NodeView) -> Option<HaStorage> {
@@ -220,6 +229,7 @@ pub(crate) fn check(failed: Failed) -> FailedCheck {
         verdict: failed.verdict.to_string(),
         found: failed.found,
         next_step: failed.next_step,
+        caused_by: None,
     }
 }
 

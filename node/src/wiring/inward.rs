@@ -1,6 +1,5 @@
 //! Starts the tasks that apply committed state and assess the node, and assembles the API backend.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -10,7 +9,6 @@ use ha::survivor::Policy;
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, Outlet, Subsystem};
 use tokio::sync::watch;
-use types::Name;
 
 use super::Parts;
 use crate::api::Api;
@@ -18,6 +16,7 @@ use crate::configuration::reconcile::Reconciler;
 use crate::configuration::running::Running;
 use crate::configuration::{devices, running};
 use crate::health::conditions::ConditionStatus;
+use crate::health::measured::ServiceReport;
 use crate::health::{HealthMonitor, Verdict};
 use crate::local_services;
 use crate::peer::rpc::PeerClient;
@@ -25,7 +24,7 @@ use crate::process::threads::Census;
 use crate::quorum;
 use crate::quorum::QuorumMonitor;
 use crate::redundancy::drill::DrillRunner;
-use crate::redundancy::isolation::IsolationProbe;
+use crate::redundancy::link_checks::LinkCheckInputs;
 use crate::redundancy::placement::PlacementTask;
 use crate::redundancy::tracking::ConditionTracker;
 use crate::redundancy::{drill, placement};
@@ -53,10 +52,11 @@ pub(super) fn start(
     let drift = start_installer(parts, traces, subsystem);
     let kernel_addresses = start_devices(parts, &running, subsystem);
     let (routing, routing_orders) = super::routing::start(parts, running.clone(), subsystem)?;
-    let conditions = start_tracking(parts, (&running, &verdict), &routing, subsystem)?;
+    let services = watch::Sender::default();
+    let conditions = start_tracking(parts, (&running, &verdict), &routing, &services, subsystem)?;
     let groups = parts.roles.iter();
     let placers = groups.map(|role| start_placer(parts, role, (&running, &verdict), subsystem));
-    let (placements, reached) = placers.unzip();
+    let placements = placers.collect();
     let monitor = HealthMonitor {
         site: parts.site.clone(),
         clock: parts.clock,
@@ -72,7 +72,7 @@ pub(super) fn start(
         data_directory: parts.data_directory.clone(),
         started_with: Arc::clone(&started_with),
         kernel_addresses,
-        reached,
+        services: services.subscribe(),
     };
     subsystem.spawn("health", monitor.run(subsystem.shutdown()));
     let survivor = start_quorum_monitor(parts, running.clone(), without_quorum, subsystem);
@@ -101,6 +101,7 @@ pub(super) fn start(
         multicast: Arc::default(),
         record_collectors: watch::Sender::default(),
         dhcp,
+        services,
         web: ops::web::Web::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
@@ -137,8 +138,10 @@ fn start_tracking(
     parts: &Parts,
     (running, verdict): (&watch::Receiver<Running>, &watch::Receiver<Verdict>),
     routing: &watch::Receiver<crate::routing::View>,
+    services: &watch::Sender<Arc<ServiceReport>>,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<watch::Receiver<Vec<ConditionStatus>>> {
+    start_link_checks(parts, running.clone(), subsystem);
     let (found, shown) = watch::channel(Vec::new());
     let tracker = ConditionTracker {
         site: parts.site.clone(),
@@ -148,6 +151,7 @@ fn start_tracking(
         running: running.clone(),
         verdict: verdict.clone(),
         routing: routing.clone(),
+        services: services.subscribe(),
         found,
     };
     // The kernel may keep waiting whoever reads about other processes.
@@ -245,28 +249,27 @@ fn start_reconciler(
     subsystem.spawn("reconcile", follow.run());
 }
 
-/// Gives a role to the node that should have it. Gives what operators see of that, and where hosts answer while the other
-/// node's advertisements are missed.
+fn start_link_checks(parts: &Parts, running: watch::Receiver<Running>, subsystem: &mut Subsystem) {
+    let inputs = LinkCheckInputs {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        roles: parts.roles.clone(),
+        state: parts.cluster.state.clone(),
+        data_plane: parts.data_plane.clone(),
+        running,
+        unchecked: parts.unchecked_devices.clone(),
+    };
+    subsystem.spawn("isolation", inputs.run(subsystem.shutdown()));
+}
+
+/// Starts the placement task of `role`, and returns its status.
 fn start_placer(
     parts: &Parts,
     role: &Role,
     (running, verdict): (&watch::Receiver<Running>, &watch::Receiver<Verdict>),
     subsystem: &mut Subsystem,
-) -> (watch::Receiver<placement::View>, watch::Receiver<Vec<Name>>) {
+) -> watch::Receiver<placement::View> {
     let (view, shown) = watch::channel(placement::View::default());
-    let (found, cut_off) = watch::channel(BTreeSet::new());
-    let (answered, reached) = watch::channel(Vec::new());
-    let probe = IsolationProbe {
-        site: parts.site.clone(),
-        clock: parts.clock,
-        role: role.clone(),
-        data_plane: parts.data_plane.clone(),
-        running: running.clone(),
-        verdict: verdict.clone(),
-        cut_off: found,
-        reached: answered,
-    };
-    subsystem.spawn("isolation", probe.run(subsystem.shutdown()));
     let placer = PlacementTask {
         site: parts.site.clone(),
         control: parts.cluster.control.clone(),
@@ -276,11 +279,10 @@ fn start_placer(
         data_plane: parts.data_plane.clone(),
         running: running.clone(),
         verdict: verdict.clone(),
-        cut_off,
         view,
     };
     subsystem.spawn("placement", placer.run(subsystem.shutdown()));
-    (shown, reached)
+    shown
 }
 
 /// Agreed sessions → processors, and whoever looks whether they arrive.

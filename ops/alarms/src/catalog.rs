@@ -192,6 +192,12 @@ pub static CATALOG: &[Definition] = &[
         next_step: "Fix the cause given in the message; the node retries automatically.",
     },
     Definition {
+        kind: "host-service-down", category: Category::Process, severity: Severity::Major, seconds: (5, 1),
+        cause: "No program listens on the port of a host service, although one did, or does on the other node.",
+        impact: "The service is unavailable while this node is active.",
+        next_step: "Start the program on that node, or delete the host-service.",
+    },
+    Definition {
         kind: "hook-failed", category: Category::System, severity: Severity::Major, seconds: (0, 0),
         cause: "A hook of the last role change did not start, failed or timed out, or a hook names an unknown redundancy group.",
         impact: "A program that should follow the active role may be in the wrong state.",

@@ -9,6 +9,7 @@
 //! both nodes detect raises one alarm.
 
 mod catalog;
+mod causes;
 mod change;
 mod commit;
 mod evaluator;
@@ -18,6 +19,7 @@ mod view;
 mod window;
 
 pub use catalog::{CATALOG, Definition};
+pub use causes::root_causes;
 pub use change::{Change, Group, VirtualRouter};
 pub use evaluator::{AlarmEvaluator, Condition};
 pub use journal::{Author, Entry, Fact, Journal, Key, Note, SequenceParity, Topic, VersionVector};

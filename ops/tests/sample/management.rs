@@ -95,6 +95,7 @@ impl ManagementPort for Sample {
 
     fn alarms(&self, shelved: bool, _: Option<String>) -> Answer<'_, AlarmsReply> {
         let alarm = Alarm {
+caused_by: None,
             id: "a.branch:41".into(),
             at_unix_ms: NOW_MS - MINUTE,
             severity: "critical".into(),

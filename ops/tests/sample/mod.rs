@@ -305,6 +305,7 @@ impl Node for Sample {
                 groups: order.group.into_iter().collect(),
                 taken_after_us: (!order.dry_run && by.starts_with("uid ")).then_some(312),
                 checks: vec![FailedCheck {
+                    caused_by: None,
                     name: "witness".to_owned(),
                     verdict: "degraded".to_owned(),
                     found: "witness w is not heard".to_owned(),

@@ -103,6 +103,7 @@ pub(super) fn ha() -> HaReply {
         }],
         verdict: "unprotected".to_owned(),
         checks: vec![FailedCheck {
+            caused_by: None,
             name: "peer".to_owned(),
             verdict: "unprotected".to_owned(),
             found: "node a is silent on every HA link".to_owned(),

@@ -57,6 +57,7 @@ pub(super) fn ha_explain() -> HaExplainReply {
     HaExplainReply {
         consequences,
         checks: vec![proto::ops::FailedCheck {
+            caused_by: None,
             name: "interfaces".to_owned(),
             verdict: "unprotected".to_owned(),
             found: "interface lan of node a is down".to_owned(),

@@ -8,7 +8,7 @@ export function alarms(view) {
     const [active, shelved, past] = await Promise.all([get("/alarms"), get("/alarms", { shelved: true }), get("/events", { topic: "alarm", limit: 50 })]);
     const columns = { Time: (it) => time(it.at_unix_ms), Severity: (it) => badge(it.severity), Source: "source", Message: "message" };
     return [
-      active.alarms.length ? active.alarms.map((it) => alarm(it, all.refresh)) : card("Active alarms", h("p", "No active alarms.")),
+      active.alarms.length ? active.alarms.filter((it) => !it.caused_by).map((it) => alarm(it, active.alarms.filter((other) => other.caused_by === it.id), all.refresh)) : card("Active alarms", h("p", "No active alarms.")),
       card("Shelved", table({ ...columns, Shelf: "shelved" }, shelved.alarms)),
       card("History", table({ Change: "change", ...columns }, past.events.reverse())),
     ];
@@ -23,10 +23,11 @@ export function alarms(view) {
   return all;
 }
 
-function alarm(it, refresh) {
+function alarm(it, effects, refresh) {
+  const open = [it, ...effects].filter((one) => !one.acknowledged_by);
   const acknowledge = () => {
     const send = async ({ comment }) => {
-      await post("/alarms/acknowledge", { ids: [it.id], comment });
+      await post("/alarms/acknowledge", { ids: open.map((one) => one.id), comment });
       box.close();
       await refresh();
     };
@@ -38,9 +39,10 @@ function alarm(it, refresh) {
       ["Since", [time(it.at_unix_ms), ` on ${it.source} (${it.category}, ${it.id})`]],
       ["Cause", it.cause],
       ["Impact", it.impact],
+      effects.length > 0 && ["Consequences", effects.map((one) => h("div", badge(one.severity), ` ${one.message} (${one.id})`))],
       ["Next step", it.next_step],
       it.acknowledged_by && ["Acknowledged", [it.acknowledged_by, it.comment && `: ${it.comment}`]],
     ]),
-    !it.acknowledged_by && h("div.row", button("Acknowledge…", acknowledge)),
+    open.length > 0 && h("div.row", button("Acknowledge…", acknowledge)),
   );
 }

@@ -49,7 +49,12 @@ function judgement(consequences) {
     `section.card.verdict.${tone(judged.verdict)}`,
     h("h1", judged.verdict),
     h("div", { id: "what-if" }, consequences.filter((it) => it.kind === "active-node" && isActive(it)).map((it) => h("p", sentence(it)))),
-    judged.checks.map((it) => h("p", badge(it.verdict), ` ${it.name}: ${it.found}. `, h("span.faint", `Next: ${it.next_step}.`))),
+    judged.checks.map((cause, index) => {
+      if (Number.isInteger(cause.caused_by)) return false;
+      const line = (it) => [badge(it.verdict), ` ${it.name}: ${it.found}. `, h("span.faint", `Next: ${it.next_step}.`)];
+      const effects = judged.checks.filter((it) => it.caused_by === index);
+      return h("div", h("p", line(cause)), effects.length > 0 && h("ul", effects.map((it) => h("li", line(it)))));
+    }),
     last && h("p", h("span.faint", "Last takeover ", time(last.at_unix_ms), ` by node ${last.name}: ${last.cause}. `), h("a", { href: "#failovers" }, "Timeline")),
   );
 }

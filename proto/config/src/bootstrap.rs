@@ -44,6 +44,8 @@ pub struct Bootstrap {
     pub frr_directory: PathBuf,
     /// The dnsmasq executable.
     pub dnsmasq_program: PathBuf,
+    /// The Linux devices on which the node sends no link hellos or host probes.
+    pub unchecked_devices: Vec<String>,
     /// Heartbeat paths to the other node; none on the witness and on a single node.
     pub ha_links: Vec<HaLink>,
     /// Programs that run after a role change, in this order.

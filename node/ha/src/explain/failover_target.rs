@@ -64,6 +64,7 @@ impl FailoverTarget {
         let (serves, lost) = match role {
             Some(NodeRole::StandbyReady) => (true, untold),
             Some(NodeRole::Failed) if has_link && holds_everything => (true, untold),
+            Some(NodeRole::StandbyNotReady) if holds_everything => (true, untold),
             // Some of them will go on; which ones, nobody can say.
             Some(NodeRole::StandbyNotReady | NodeRole::Syncing | NodeRole::Isolated) => {
                 (true, site.sessions)
@@ -194,5 +195,9 @@ fn unreached(standby: &NodeFacts, active: Option<&NodeFacts>) -> Vec<String> {
     let deaf = standby.interfaces_deaf.iter();
     let deaf = deaf.filter(|device| has_links && !standby.interfaces_reached.contains(device));
     let networks = deaf.map(|device| format!("the network on {device}"));
-    neighbors.cloned().chain(networks).collect()
+    let vlans = standby
+        .isolated()
+        .filter(|it| !standby.interfaces_down.contains(&it.link));
+    let vlans = vlans.map(|it| format!("the network of {}", it.description));
+    neighbors.cloned().chain(networks).chain(vlans).collect()
 }

@@ -13,20 +13,7 @@ pub struct EffectivePriority {
     pub links_down: u16,
 }
 
-/// More than priorities can make up for: a network that a node does not reach, though its link is up.
-const NETWORK: u16 = 255;
-
 impl EffectivePriority {
-    /// The same where so many networks are out of reach beside.
-    #[must_use]
-    pub fn without(self, networks: usize) -> Self {
-        let networks = u16::try_from(networks).unwrap_or(u16::MAX);
-        Self {
-            lost: self.lost.saturating_add(networks.saturating_mul(NETWORK)),
-            ..self
-        }
-    }
-
     /// Below zero for a node that has lost more than its priority; of two such nodes one is still better.
     pub(super) fn score(self) -> i32 {
         i32::from(self.priority) - i32::from(self.lost)

@@ -18,6 +18,7 @@ fn facts() -> Facts {
         theirs_at_best: worth(110, 0),
         successor: PeerReadiness::Whole,
         doubt: DOUBT,
+        fault: None,
         wish: PlacementRequest::Nothing,
         reaches_all: true,
         in_maintenance: false,
@@ -401,4 +402,37 @@ fn a_node_that_fails_again_and_again_is_left_alone_for_an_hour() {
     }
     assert_eq!(after(3), NextAction::IsHeld(Duration::from_mins(57)));
     assert_eq!(after(60), NextAction::GoesBack);
+}
+
+#[test]
+fn only_an_essential_service_moves_the_role_to_a_peer_that_lacks_sessions() {
+    for (impact, theirs, expected) in [
+        (Impact::Essential, 0, NextAction::Leaves),
+        (Impact::Auxiliary, 0, NextAction::IsCutOff),
+        (Impact::Essential, 300, NextAction::Stays),
+    ] {
+        let mut placement = Placement::default();
+        // The fault begins just after an operator's switchover to this node.
+        look(
+            &mut placement,
+            Policy::Never,
+            &Facts {
+                wish: PlacementRequest::Here,
+                ..facts()
+            },
+            0,
+        );
+        let failed = Facts {
+            ours: worth(100, 300),
+            theirs: Some(worth(110, theirs)),
+            fault: Some(impact),
+            successor: PeerReadiness::Able,
+            ..facts()
+        };
+        look(&mut placement, Policy::Never, &failed, 1_000);
+        assert_eq!(
+            look(&mut placement, Policy::Never, &failed, 6_000),
+            expected
+        );
+    }
 }

@@ -20,6 +20,7 @@ fn standby() -> Facts {
         active_is_mute: false,
         start_hold: Duration::ZERO,
         interfaces_down: Vec::new(),
+        unavailable: Vec::new(),
         lacks_room: None,
         agreed: TableProof {
             sessions: 2,

@@ -1,5 +1,6 @@
 //! The health checks of the pair. Each reports a finding and a next step.
 
+mod measured;
 mod node;
 mod role;
 
@@ -27,6 +28,8 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     for facts in &nodes {
         node::traffic(facts, &mut failed);
     }
+    measured::services(&nodes, &mut failed);
+    measured::links(facts, &nodes, &mut failed);
     failed.extend(facts.maintenance.iter().map(maintenance));
     of_each_group(facts, &mut failed, roles);
     quorum(facts, &mut failed);
@@ -38,6 +41,7 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
         }
         None => failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
             found: "this router has one node".to_owned(),
@@ -47,6 +51,7 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     if facts.agrees == Some(false) {
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Drift,
             verdict: Verdict::Unprotected,
             found: "the committed session tables of the nodes differ at the same log index".to_owned(),
@@ -66,7 +71,10 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     for facts in &nodes {
         node::each_node(facts, &mut failed);
         // Nobody hears an active node where it has no link; that has been said.
-        if nodes.iter().all(|node| node.interfaces_down.is_empty()) {
+        if nodes
+            .iter()
+            .all(|node| node.interfaces_down.is_empty() && node.isolated().next().is_none())
+        {
             node::deaf(facts, &mut failed);
         }
     }
@@ -103,6 +111,7 @@ fn maintenance(work: &Maintenance) -> Failed {
     };
     Failed {
         may_go: false,
+        alarm: None,
         check: Check::Maintenance,
         verdict: Verdict::Maintenance,
         found,
@@ -144,6 +153,7 @@ fn quorum(facts: &PairFacts, failed: &mut Vec<Failed>) {
         };
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Quorum,
             verdict: Verdict::NoQuorum,
             found,
@@ -156,6 +166,7 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
     if !peer.heard && peer.garbled {
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
             found: format!(
@@ -169,6 +180,7 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
     } else if !peer.heard && peer.answers {
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
             found: format!("node {} is reachable in the cluster but is silent on every HA link", peer.name),
@@ -179,6 +191,7 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
     } else if !peer.heard {
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
             found: format!("node {} is silent on every HA link", peer.name),
@@ -190,6 +203,7 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
     } else if peer.report.is_none() {
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Peer,
             verdict: Verdict::Degraded,
             found: format!(
@@ -206,6 +220,7 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
     if let Some(other) = peer.runs_other.filter(|other| *other != here.revision) {
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Configuration,
             verdict: Verdict::Degraded,
             found: format!("node {} runs configuration {other}", peer.name),
@@ -228,6 +243,7 @@ fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
     if facts.lacks_fabric {
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::HaLinks,
             verdict: Verdict::Degraded,
             found: "heartbeats pass but the fabric is down: redundancy-groups cannot be active on different nodes".to_owned(),
@@ -248,6 +264,7 @@ fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
         };
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::HaLinks,
             verdict: Verdict::Degraded,
             found,
@@ -291,6 +308,7 @@ fn witness(facts: &PairFacts, failed: &mut Vec<Failed>) {
     };
     failed.push(Failed {
         may_go: false,
+        alarm: None,
         check: Check::Witness,
         verdict: Verdict::Degraded,
         found: match witness.name.as_str() {
@@ -309,6 +327,7 @@ fn candidates(facts: &PairFacts, failed: &mut Vec<Failed>) {
     };
     failed.push(Failed {
         may_go: false,
+        alarm: None,
         check: Check::Candidates,
         verdict: Verdict::Degraded,
         found: format!(
@@ -326,6 +345,7 @@ fn untried(standby: &Untried) -> Failed {
     let Untried { name, days, never } = standby;
     Failed {
         may_go: false,
+        alarm: None,
         check: Check::Drill,
         verdict: Verdict::Degraded,
         found: if *never {
@@ -340,6 +360,7 @@ fn untried(standby: &Untried) -> Failed {
 fn failed_drill((name, finding): &(String, String)) -> Failed {
     Failed {
         may_go: false,
+        alarm: None,
         check: Check::Drill,
         verdict: Verdict::Degraded,
         found: format!("the last drill of node {name} has failed: {finding}"),

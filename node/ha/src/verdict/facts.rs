@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, Revision};
 
 use super::{GroupFacts, Outdated, RoutingFault};
+use crate::measured::{LinkFault, LinkFaultKind, Measurements, ServiceFault};
 use crate::readiness::NodeRole;
 
 /// Whether a Raft group can commit, as one member sees it.
@@ -43,7 +44,7 @@ pub struct NodeFacts {
     pub interfaces_down: Vec<Name>,
     /// Interfaces of it on which the active node's advertisements do not arrive, though its heartbeats do.
     pub interfaces_deaf: Vec<Name>,
-    /// Those of them on which hosts answer it.
+    /// Those of them on which hosts or the other node answer it.
     pub interfaces_reached: Vec<Name>,
     /// Tracked neighbours that do not answer it, or not for long yet, each with the interface that leads there.
     pub neighbors_lost: Vec<String>,
@@ -86,6 +87,27 @@ pub struct NodeFacts {
     pub traffic: TrafficFaults,
 }
 
+impl NodeFacts {
+    /// Its failed services.
+    pub fn service_faults(&self) -> impl Iterator<Item = &ServiceFault> {
+        self.traffic.measured.iter().flat_map(|it| &it.services)
+    }
+
+    pub(crate) fn link_faults(&self) -> impl Iterator<Item = &LinkFault> {
+        self.traffic.measured.iter().flat_map(|it| &it.links)
+    }
+
+    /// The links with a network that only the other node reaches.
+    pub(crate) fn isolated(&self) -> impl Iterator<Item = &LinkFault> {
+        self.link_faults()
+            .filter(|it| it.kind == LinkFaultKind::Isolated)
+    }
+
+    pub(crate) fn is_isolated_on(&self, link: &Name) -> bool {
+        self.isolated().any(|it| it.link == *link)
+    }
+}
+
 /// Faults that make a node drop traffic which policy allows.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TrafficFaults {
@@ -99,6 +121,8 @@ pub struct TrafficFaults {
     pub no_next_hop: Option<String>,
     /// The IDs of dead gateways and of service paths that fail their probes. The standby adopts them.
     pub failed_paths: Vec<u64>,
+    /// The health of services and shared links; `None` from a release that does not measure it.
+    pub measured: Option<Measurements>,
 }
 
 /// The disk under a node's store.

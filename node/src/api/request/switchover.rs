@@ -109,8 +109,11 @@ pub(crate) fn plan_switchover(
     })?;
     let failed = ctx.verdict.borrow().judgement.failed.clone();
     // A link that this node alone lacks is a reason to go.
-    let is_reason_to_go =
-        |failed: &Failed| failed.check == Check::Interfaces && failover_target.links_down() == 0;
+    let is_reason_to_go = |failed: &Failed| {
+        failed.check == Check::Interfaces
+            && failover_target.links_down() == 0
+            && failover_target.lost <= status.lost
+    };
     let would_lose = |failed: &Failed| would_lose_something(failed) && !is_reason_to_go(failed);
     let (grave, light): (Vec<_>, Vec<_>) = failed.into_iter().partition(would_lose);
     if !force {
@@ -213,8 +216,8 @@ pub(crate) fn may_stay_there(status: &GroupStatus) -> Result<(), ApiError> {
         });
     }
     if ours.reaches_more_than(theirs) {
-        let reason = "the other node does not reach tracked neighbours, and would give the role back: see 'tandem show \
-         redundancy-groups' there. With --force, the role stays there";
+        let reason = "the other node does not reach tracked neighbours or lacks a service, and would give the role back: see \
+         'tandem show ha'. With --force, the role stays there";
         return Err(ApiError::NeedsForce {
             reason: reason.to_owned(),
         });

@@ -16,13 +16,18 @@ pub(crate) fn alarms(reply: &AlarmsReply, look: ViewOptions) -> String {
             .as_ref()
             .map(|by| format!("\nacknowledged by {by}"))
             .unwrap_or_default();
+        let cause = it
+            .caused_by
+            .as_ref()
+            .map(|id| format!("caused by {id}: "))
+            .unwrap_or_default();
         let cells = [
             &it.id,
             &moment(it.at_unix_ms),
             &it.severity,
             &it.source,
             &it.category,
-            &(folded(&it.message) + &seen),
+            &(folded(&(cause + &it.message)) + &seen),
         ];
         cells
             .into_iter()
@@ -30,7 +35,17 @@ pub(crate) fn alarms(reply: &AlarmsReply, look: ViewOptions) -> String {
             .cloned()
             .collect::<Vec<_>>()
     };
-    let rows: Vec<_> = reply.alarms.iter().map(row).collect();
+    let mut rows = Vec::new();
+    for cause in reply.alarms.iter().filter(|it| it.caused_by.is_none()) {
+        rows.push(row(cause));
+        rows.extend(
+            reply
+                .alarms
+                .iter()
+                .filter(|it| it.caused_by.as_ref() == Some(&cause.id))
+                .map(row),
+        );
+    }
     let reason = reply
         .alarms
         .iter()
@@ -67,6 +82,7 @@ pub(crate) fn one_alarm(reply: &AlarmsReply, _: ViewOptions) -> String {
             ),
             ("Message", Some(it.message.clone())),
             ("Cause", Some(it.cause.clone())),
+            ("Caused by", it.caused_by.clone()),
             ("Impact", Some(it.impact.clone())),
             ("Next step", Some(it.next_step.clone())),
             (

@@ -49,7 +49,10 @@ fn verdict(reply: &HaReply) -> String {
         word => word,
     };
     let mut text = format!("The pair is {state}\n");
-    for (number, check) in (1..).zip(&reply.checks) {
+    let causes = (0..)
+        .zip(&reply.checks)
+        .filter(|(_, it)| it.caused_by.is_none());
+    for (number, (index, check)) in (1..).zip(causes) {
         let FailedCheck {
             name,
             found,
@@ -57,6 +60,14 @@ fn verdict(reply: &HaReply) -> String {
             ..
         } = check;
         let _infallible = writeln!(text, " {number}. {name}: {found}\n    next: {next_step}");
+        let effects = reply.checks.iter().filter(|it| it.caused_by == Some(index));
+        for effect in effects.clone() {
+            let _infallible = writeln!(text, "    causes {}: {}", effect.name, effect.found);
+        }
+        // The operator may have to continue without a quorum before the cause is repaired.
+        if let Some(quorum) = effects.into_iter().find(|it| it.name == "quorum") {
+            let _infallible = writeln!(text, "    for the quorum: {}", quorum.next_step);
+        }
     }
     text.push('\n');
     text

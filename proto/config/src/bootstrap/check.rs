@@ -57,7 +57,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
     }
     let [configuration, api_socket, frr_directory, dnsmasq] =
         OPTIONAL_PATHS.map(|key| part::path(&mut root, file, key));
-
+    let unchecked = root.texts(file, "unchecked-devices");
     let store: Option<StoreChoice> = part::choice(&mut root, file, "store");
     let port: Option<PortChoice> = part::choice(&mut root, file, "port");
     let fast_path: Option<FastPathChoice> = part::choice(&mut root, file, "fast-path");
@@ -66,11 +66,8 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
     let election_timeout = part::election_timeout(&mut root, file);
     let security = part::security(&mut root, file);
     let edition = part::edition(&mut root, file);
-    let tables = root.tables(file, "member");
-    let members: Vec<_> = tables
-        .into_iter()
-        .filter_map(|table| part::member(table, file))
-        .collect();
+    let tables = root.tables(file, "member").into_iter();
+    let members: Vec<_> = tables.filter_map(|it| part::member(it, file)).collect();
     let hooks = super::hook::all(&mut root, file);
     let tables = root.tables(file, "ha-link");
     let links: Vec<_> = tables
@@ -94,6 +91,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
         configuration: configuration.map(|path| path.value),
         frr_directory: frr_directory.map_or_else(|| DEBIANS_FRR.into(), |path| path.value),
         dnsmasq_program: dnsmasq.map_or_else(|| DEBIANS_DNSMASQ.into(), |path| path.value),
+        unchecked_devices: unchecked.iter().map(|it| it.value.to_owned()).collect(),
         members: ordered(members),
         edition: edition.unwrap_or_default(),
         ha_links: links.into_iter().map(|link| link.value).collect(),

@@ -42,7 +42,11 @@ pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<Failed>) {
 }
 
 pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<Failed>) {
-    for interface in &node.interfaces_down {
+    for interface in node
+        .interfaces_down
+        .iter()
+        .filter(|it| !node.is_isolated_on(it))
+    {
         failed.push(node.lacks(
             Check::Interfaces,
             &format!("interface {interface} is down"),
@@ -184,6 +188,7 @@ pub(super) fn lent([active, other]: [&NodeFacts; 2], failed: &mut Vec<Failed>) {
     for interface in lacks.filter(|name| !other.interfaces_down.contains(name)) {
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Interfaces,
             verdict: Verdict::Unprotected,
             found: format!(
@@ -199,6 +204,7 @@ pub(super) fn lent([active, other]: [&NodeFacts; 2], failed: &mut Vec<Failed>) {
 pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<Failed> {
     (peer.apart >= CLOCKS_APART).then(|| Failed {
         may_go: true,
+        alarm: None,
         check: Check::Clocks,
         verdict: Verdict::Degraded,
         found: format!(
@@ -219,10 +225,9 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
         let name = &node.name;
         let (beside, next_step) = if node.interfaces_reached.contains(interface) {
             (
-                "and hosts there answer",
+                "although other frames do",
                 "a filter or a switch blocks VRRP (IP protocol 112, to 224.0.0.18 and ff02::12), or the network \
-                 is partitioned: check the switches between the nodes. If the active node is isolated, it \
-                 switches over within seconds"
+                 is partitioned: check the switches between the nodes"
                     .to_owned(),
             )
         } else {
@@ -237,6 +242,7 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
         };
         failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Interfaces,
             // One of the two is cut off. If it is the active one, and the other one hears hosts there, the role goes by itself.
             verdict: Verdict::Unprotected,
@@ -343,6 +349,7 @@ impl NodeFacts {
     fn lacks(&self, check: Check, found: &str, next_step: &str) -> Failed {
         Failed {
             may_go: false,
+            alarm: None,
             check,
             verdict: Verdict::Degraded,
             found: format!("node {}: {found}", self.name),

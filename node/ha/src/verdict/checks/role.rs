@@ -30,6 +30,7 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
     match (here, there) {
         (Some(here), Some(there)) => failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Roles,
             verdict: Verdict::SplitBrain,
             found: format!("both nodes are active, with epochs {here} and {there}"),
@@ -39,6 +40,7 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
         }),
         (None, None) if peer.map_or(!facts.hears_other_router, |peer| peer.heard) => failed.push(Failed {
             may_go: false,
+            alarm: None,
             check: Check::Roles,
             verdict: Verdict::Unprotected,
             found: "no node is active".to_owned(),
@@ -70,6 +72,7 @@ pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<Failed>) {
     };
     failed.push(Failed {
         may_go: false,
+        alarm: None,
         check: Check::Standby,
         verdict,
         found: format!("node {} is {}", standby.name, standby.role),
@@ -97,6 +100,7 @@ pub(super) fn unheard(group: &GroupFacts) -> Option<Failed> {
     let port = group.unheard_at?;
     Some(Failed {
         may_go: false,
+        alarm: None,
         check: Check::HaLinks,
         verdict: Verdict::Degraded,
         found: format!(

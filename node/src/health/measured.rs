@@ -1,0 +1,96 @@
+//! Combines the service report and the link checks into this node's measurements.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ha::measured::{Impact, LinkFault, LinkFaultKind, Measurements, ServiceFault};
+use types::{Giid, Name};
+use vrrp::{Connectivity, GroupStatus};
+
+use super::HealthMonitor;
+
+/// Limits that keep the status message small. Alarms list every fault.
+const MAX_FAULTS: usize = 8;
+const MAX_MESSAGE_BYTES: usize = 300;
+const MAX_NAMED: usize = 5;
+
+/// The state of all services of this node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ServiceReport {
+    /// Most severe first.
+    pub(crate) faults: Vec<ServiceFault>,
+    /// The host services that have a listening socket.
+    pub(crate) listening: BTreeSet<String>,
+}
+
+impl HealthMonitor {
+    pub(super) fn measurements(&self) -> Measurements {
+        let (report, statuses) = (Arc::clone(&self.services.borrow()), self.roles.statuses());
+        let faults = report
+            .faults
+            .iter()
+            .filter(|it| it.impact > Impact::Warning);
+        let mut services: Vec<_> = faults.take(MAX_FAULTS).cloned().collect();
+        for ServiceFault { message, .. } in &mut services {
+            message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
+        }
+        Measurements {
+            services,
+            listening: report.listening.clone(),
+            links: statuses
+                .iter()
+                .flat_map(|it| self.link_faults(it))
+                .collect(),
+            reached: statuses
+                .iter()
+                .flat_map(|it| it.link_checks.reached.clone())
+                .collect(),
+        }
+    }
+
+    /// What this node could not serve in the active role, beside the links that are down.
+    pub(super) fn unavailable(&self, interfaces_down: &[Name]) -> Vec<String> {
+        let Measurements {
+            services, links, ..
+        } = self.measurements();
+        let services = services.into_iter().filter(|it| it.impact.is_local());
+        let links = links
+            .into_iter()
+            .filter(|it| it.kind == LinkFaultKind::Isolated && !interfaces_down.contains(&it.link));
+        let links = links.map(|it| format!("interface {} passes no traffic", it.description));
+        services.map(|it| it.message).chain(links).collect()
+    }
+
+    /// The most severe finding of each device.
+    fn link_faults(&self, status: &GroupStatus) -> Vec<LinkFault> {
+        let name = |id: &Giid| crate::process::format::interface(&self.data_plane, *id);
+        let devices = status
+            .members
+            .chunk_by(|a, b| a.giid == b.giid)
+            .filter_map(<[_]>::first);
+        let kinds = [
+            (Connectivity::Isolated, LinkFaultKind::Isolated),
+            (Connectivity::Partitioned, LinkFaultKind::Partitioned),
+            (Connectivity::Silent, LinkFaultKind::Silent),
+            (Connectivity::Untested, LinkFaultKind::Untested),
+        ];
+        let faults = devices.filter_map(|member| {
+            kinds.into_iter().find_map(|(state, kind)| {
+                let mut failing = member
+                    .interfaces
+                    .iter()
+                    .filter(|it| status.link_checks.networks.get(it) == Some(&state));
+                let mut names: Vec<_> = failing.by_ref().take(MAX_NAMED).map(name).collect();
+                if let more @ 1.. = failing.count() {
+                    names.push(format!("and {more} more"));
+                }
+                (!names.is_empty()).then(|| LinkFault {
+                    link: name(&member.giid).as_str().into(),
+                    description: format!("{} ({})", names.join(", "), member.device),
+                    kind,
+                })
+            })
+        });
+        faults.collect()
+    }
+}

@@ -1,0 +1,102 @@
+//! Finds out whether programs listen on the ports of the host services.
+//!
+//! It reads the kernel's socket tables, because sshd and other daemons log or penalize a connection that sends no request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::net::IpAddr;
+
+use config::valid::HostServiceType;
+use types::Protocol;
+
+use super::context::Listener;
+use crate::plan::host_services::HostServices;
+
+/// The most sockets that are read from one table, and the most services that are checked.
+const MAX_SOCKETS: usize = 65_536;
+const MAX_SERVICES: usize = 64;
+/// The socket states `TCP_LISTEN`, and `TCP_CLOSE` for unconnected UDP.
+const LISTEN: &str = "0A";
+const UNCONNECTED: &str = "07";
+
+/// Checks each service that has a single TCP or UDP port. The node checks its own web server elsewhere.
+pub(super) fn check(services: &HostServices, has_hooks: bool) -> BTreeMap<String, Listener> {
+    let (mut tables, mut found) = (BTreeMap::new(), BTreeMap::new());
+    for (kind, protocol, port) in services.single_ports() {
+        let table = match protocol {
+            Protocol::TCP => "tcp",
+            Protocol::UDP => "udp",
+            _ => continue,
+        };
+        let name = match kind {
+            HostServiceType::Web => continue,
+            HostServiceType::Ssh => "ssh",
+            HostServiceType::Dns => "dns",
+            HostServiceType::Ntp => "ntp",
+            HostServiceType::Custom => "custom",
+        };
+        let listener = Listener {
+            is_open: tables
+                .entry(table)
+                .or_insert_with(|| open_ports(table))
+                .contains(&port),
+            may_follow_role: has_hooks && kind != HostServiceType::Ssh,
+        };
+        found.insert(format!("{name} ({table} {port})"), listener);
+    }
+    found.into_iter().take(MAX_SERVICES).collect()
+}
+
+fn open_ports(table: &str) -> BTreeSet<u16> {
+    let state = if table == "tcp" { LISTEN } else { UNCONNECTED };
+    let files =
+        ["", "6"].map(|family| File::open(format!("/proc/thread-self/net/{table}{family}")));
+    let lines = files.into_iter().flatten().flat_map(|it| {
+        BufReader::new(it)
+            .lines()
+            .map_while(Result::ok)
+            .take(MAX_SOCKETS)
+    });
+    lines.filter_map(|line| open_port(&line, state)).collect()
+}
+
+/// The port in a line of `proc_net(5)`, if the socket has `state` and is not bound to a loopback address.
+fn open_port(line: &str, state: &str) -> Option<u16> {
+    let mut fields = line.split_whitespace();
+    let (address, port) = fields.nth(1)?.split_once(':')?;
+    // The kernel prints each 32-bit word of the address in host byte order.
+    let mut octets = u128::from_str_radix(address, 16).ok()?.to_be_bytes();
+    for word in octets.as_chunks_mut().0 {
+        *word = u32::from_be_bytes(*word).to_ne_bytes();
+    }
+    let ip = if address.len() == 8 {
+        IpAddr::from(*octets.last_chunk::<4>()?)
+    } else {
+        IpAddr::from(octets)
+    };
+    let is_open = fields.nth(1)? == state && !ip.to_canonical().is_loopback();
+    u16::from_str_radix(port, 16).ok().filter(|_| is_open)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listening_sockets_that_other_hosts_can_reach_count() {
+        let word = |octets| format!("{:08X}", u32::from_ne_bytes(octets));
+        for (address, state, expected) in [
+            ("0".repeat(8), LISTEN, Some(22)),
+            ("0".repeat(32), LISTEN, Some(22)),
+            (word([192, 0, 2, 127]), LISTEN, Some(22)),
+            (word([192, 0, 2, 1]), "01", None),
+            (word([127, 0, 0, 53]), LISTEN, None),
+            ("0".repeat(24) + &word([0, 0, 0, 1]), LISTEN, None),
+        ] {
+            let line = format!("  0: {address}:0016 00000000:0000 {state}");
+            assert_eq!(open_port(&line, LISTEN), expected, "{line}");
+            assert!((0..line.len()).all(|end| open_port(&line[..end], LISTEN).is_none()));
+        }
+    }
+}

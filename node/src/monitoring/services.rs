@@ -1,0 +1,191 @@
+//! Collects the faults of all services into one [`ServiceReport`].
+//!
+//! Readiness, role placement, the verdict and alarms read that report. A new service adds its faults here, and its
+//! alarms to the catalogue.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use alarms::Definition;
+use ha::measured::{Impact, ServiceFault};
+use proto::ops::PeerPath;
+
+use crate::health::measured::ServiceReport;
+use crate::status::NodeView;
+use crate::status::peers::answer_peers;
+use crate::status::service_paths::failed_paths;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The alarms that belong to the router. All others belong to the reporting node.
+pub(super) const OF_ROUTER: [&str; 3] = ["service-path-down", "peer-unreachable", "peer-path-down"];
+
+pub(super) async fn run(view: &NodeView) {
+    let mut expected_listeners = BTreeSet::new();
+    loop {
+        let mut collector = Collector {
+            view,
+            report: ServiceReport::default(),
+        };
+        collector.dhcp_and_dns();
+        collector.host(&mut expected_listeners);
+        collector.uplinks();
+        collector.peers();
+        collector.management();
+        let mut report = collector.report;
+        report.faults.sort_by_key(|it| std::cmp::Reverse(it.impact));
+        view.services.send_replace(Arc::new(report));
+        view.clock.tick(POLL_INTERVAL).await;
+    }
+}
+
+struct Collector<'a> {
+    view: &'a NodeView,
+    report: ServiceReport,
+}
+
+impl Collector<'_> {
+    fn add(&mut self, impact: Impact, kind: &str, subject: &str, message: String) {
+        // The next step of a check continues a line, whereas that of an alarm is a sentence.
+        let mut next_step = Definition::of(kind)
+            .next_step
+            .trim_end_matches('.')
+            .to_owned();
+        if let Some(first) = next_step.get_mut(..1) {
+            first.make_ascii_lowercase();
+        }
+        self.report.faults.push(ServiceFault {
+            kind: kind.to_owned(),
+            subject: subject.to_owned(),
+            message,
+            next_step,
+            impact,
+        });
+    }
+
+    fn dhcp_and_dns(&mut self) {
+        for fault in self.view.dhcp.faults() {
+            let impact = match fault.kind {
+                "dnsmasq-down" => Impact::Essential,
+                "dhcp-lease-file" => Impact::Warning,
+                _ => Impact::Shared,
+            };
+            self.add(impact, fault.kind, &fault.subject, fault.message);
+        }
+    }
+
+    /// A host service is `expected` once either node has had a listener. Before that, it only opens a port.
+    fn host(&mut self, expected: &mut BTreeSet<String>) {
+        let status = self.view.local_services.borrow().clone();
+        for (device, error) in &status.device_errors {
+            self.add(
+                Impact::Auxiliary,
+                "host-link-failed",
+                device,
+                format!("device {device}: {error}"),
+            );
+        }
+        for (group, error) in status.hook_errors {
+            self.add(Impact::Warning, "hook-failed", &group, error);
+        }
+        let pair = self.view.verdict.borrow().pair.clone();
+        let peer = pair
+            .as_ref()
+            .and_then(|it| it.peer.as_ref()?.report.as_ref()?.traffic.measured.as_ref());
+        expected.extend(peer.into_iter().flat_map(|it| it.listening.clone()));
+        expected.retain(|name| status.listeners.contains_key(name));
+        for (name, listener) in status.listeners {
+            if listener.is_open {
+                expected.insert(name.clone());
+                self.report.listening.insert(name);
+            } else if expected.contains(&name)
+                && (!listener.may_follow_role || self.view.roles.is_active())
+            {
+                let impact = if listener.may_follow_role {
+                    Impact::Shared
+                } else {
+                    Impact::Auxiliary
+                };
+                self.add(
+                    impact,
+                    "host-service-down",
+                    &name,
+                    format!("no program listens for host-service {name}"),
+                );
+            }
+        }
+    }
+
+    fn uplinks(&mut self) {
+        let next_hops = Arc::clone(&self.view.routing.borrow().routing.next_hops);
+        // A standby's findings are adopted from its peer, or follow from its own links.
+        let impact = if self.view.roles.is_active() {
+            Impact::Shared
+        } else {
+            Impact::Warning
+        };
+        for hop in next_hops.dead.intersection(&next_hops.probed) {
+            let (gateway, interface) = (hop.neighbor, self.view.interface_name(hop.interface));
+            let subject = format!("{gateway} on {}", hop.interface);
+            self.add(
+                impact,
+                "gateway-down",
+                &subject,
+                format!("gateway {gateway} fails its probes on {interface}"),
+            );
+        }
+        for (subject, message) in failed_paths(self.view) {
+            self.add(impact, "service-path-down", &subject, message);
+        }
+    }
+
+    fn peers(&mut self) {
+        let paths = answer_peers(self.view).paths;
+        let mut by_peer = BTreeMap::<_, Vec<&PeerPath>>::new();
+        for path in paths.iter().filter(|it| it.status != "standby") {
+            by_peer.entry(&path.peer).or_default().push(path);
+        }
+        for (peer, paths) in by_peer {
+            if paths.iter().all(|it| it.status != "up") {
+                self.add(
+                    Impact::Shared,
+                    "peer-unreachable",
+                    peer,
+                    format!("peer {peer} is not reachable"),
+                );
+                continue;
+            }
+            for it in paths.iter().filter(|it| it.status != "up") {
+                let path = format!("{} by {}", it.destination, it.interface);
+                self.add(
+                    Impact::Warning,
+                    "peer-path-down",
+                    &path,
+                    format!("the path to peer {peer} at {path} is {}", it.status),
+                );
+            }
+        }
+    }
+
+    fn management(&mut self) {
+        if let Some(why) = self.view.web.trouble() {
+            self.add(
+                Impact::Shared,
+                "api-unavailable",
+                "",
+                format!(
+                    "the API is not served on node {}: {why}",
+                    self.view.site.node
+                ),
+            );
+        }
+        if let Some(why) = self.view.exporter.trouble() {
+            self.add(
+                Impact::Warning,
+                "collector-unreachable",
+                "",
+                format!("cannot export telemetry to the collector: {why}"),
+            );
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Gives the link checks of the heartbeat threads their networks, the hosts to probe and the peer's findings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::valid::{DeviceInterface, NetworkInterface};
+use runtime::{Clock, Shutdown};
+use tokio::sync::watch;
+use types::{Giid, Instant};
+use vrrp::{Connectivity, LinkCheckPlan, NetworkPlan};
+
+use crate::configuration::running::Running;
+use crate::peer::status_message;
+use crate::plan;
+use crate::process::site::Site;
+use crate::roles::Roles;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Between two reads of the neighbour table, while hellos pass everywhere and otherwise.
+const IDLE_REFRESH: Duration = Duration::from_secs(5);
+const PROBING_REFRESH: Duration = Duration::from_millis(500);
+/// The peer sends its status once a second.
+const REPORT_LIFETIME: Duration = Duration::from_millis(2_500);
+/// The most neighbours that are probed on one network, beside its gateways.
+const MAX_HOSTS: usize = 32;
+
+type Devices = BTreeMap<String, BTreeMap<Giid, NetworkPlan>>;
+
+pub(crate) struct LinkCheckInputs {
+    pub(crate) site: Site,
+    pub(crate) clock: Clock,
+    pub(crate) roles: Roles,
+    pub(crate) state: raft::StateGroup,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) running: watch::Receiver<Running>,
+    /// `unchecked-devices` of `node.toml`.
+    pub(crate) unchecked: Vec<String>,
+}
+
+impl LinkCheckInputs {
+    pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
+        let (mut devices, mut refreshed_at) = (self.devices(), self.clock.now());
+        let (mut peer_reaches, mut received_at) = (None, None);
+        loop {
+            let (now, statuses) = (self.clock.now(), self.roles.statuses());
+            let mut states = statuses
+                .iter()
+                .flat_map(|it| it.link_checks.networks.values());
+            let is_idle = !devices.is_empty() && states.all(|it| *it == Connectivity::Peer);
+            let period = if is_idle {
+                IDLE_REFRESH
+            } else {
+                PROBING_REFRESH
+            };
+            if now - refreshed_at >= period || self.running.has_changed().unwrap_or(false) {
+                (devices, refreshed_at) = (self.devices(), now);
+            }
+            if let Some((report, at)) = self
+                .site
+                .peer()
+                .and_then(|it| status_message::news(&self.state, it.id, received_at))
+            {
+                peer_reaches = report.facts.traffic.measured.map(|it| it.reached);
+                received_at = Some(at);
+            }
+            let is_fresh =
+                received_at.is_some_and(|at: Instant| now.saturating_since(at) < REPORT_LIFETIME);
+            for (role, status) in self.roles.iter().zip(&statuses) {
+                let mut devices = devices.clone();
+                devices.retain(|name, _| status.members.iter().any(|it| it.device == *name));
+                // Heartbeats show that the peer runs even if its status messages are late.
+                let peer_reaches = peer_reaches.as_ref().filter(|_| status.peer.is_some());
+                let peer_reaches =
+                    peer_reaches.map(|hosts| if is_fresh { hosts.clone() } else { Vec::new() });
+                role.redundancy.check_links(LinkCheckPlan {
+                    devices,
+                    peer_reaches,
+                });
+            }
+            // Cancel safe: both only wait.
+            tokio::select! {
+                () = self.clock.tick(POLL_INTERVAL) => {}
+                () = shutdown.requested() => return,
+            }
+        }
+    }
+
+    /// The shared devices to check; none on a single-node router.
+    fn devices(&mut self) -> Devices {
+        let valid = Arc::clone(&self.running.borrow_and_update().valid);
+        let located = plan::locate(&valid, &self.site.router, &self.site.node).ok();
+        let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
+            return Devices::new();
+        };
+        let interfaces = router
+            .nodes
+            .iter()
+            .flat_map(|it| &it.device_interfaces)
+            .flat_map(|it| &it.network_interfaces);
+        let own: BTreeSet<_> = interfaces
+            .flat_map(|it| &it.addresses)
+            .filter_map(|it| it.interface.utility)
+            .collect();
+        let mut neighbors = BTreeMap::<Giid, Vec<IpAddr>>::new();
+        for host in self.data_plane.status().neighbors() {
+            // A link-local address may be a node's own, or exist on several VLANs.
+            let is_link_local = matches!(host.ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+            if !is_link_local && !own.contains(&host.ip) {
+                neighbors.entry(host.interface).or_default().push(host.ip);
+            }
+        }
+        let networks = |device: &DeviceInterface| {
+            let plan = |it: &NetworkInterface| {
+                (
+                    it.giid,
+                    network(it, neighbors.get(&it.giid).map_or(&[], Vec::as_slice)),
+                )
+            };
+            (
+                device.interface_name.clone(),
+                device.network_interfaces.iter().map(plan).collect(),
+            )
+        };
+        let is_checked =
+            |it: &&DeviceInterface| it.is_shared() && !self.unchecked.contains(&it.interface_name);
+        node.device_interfaces
+            .iter()
+            .filter(is_checked)
+            .map(networks)
+            .collect()
+    }
+}
+
+fn network(interface: &NetworkInterface, neighbors: &[IpAddr]) -> NetworkPlan {
+    let gateways: Vec<_> = interface
+        .addresses
+        .iter()
+        .filter_map(|it| it.gateway)
+        .collect();
+    let sample = neighbors
+        .iter()
+        .step_by(neighbors.len().div_ceil(MAX_HOSTS).max(1));
+    NetworkPlan {
+        vlan: interface.vlan,
+        source: plan::virtual_routers::source_v4(interface).unwrap_or(Ipv4Addr::UNSPECIFIED),
+        hosts: gateways
+            .iter()
+            .chain(sample.filter(|it| !gateways.contains(it)))
+            .copied()
+            .collect(),
+    }
+}

@@ -1,0 +1,68 @@
+//! Groups alarms and failed checks under the fault that explains them.
+
+/// Each kind with its possible causes, most likely first. The relation has no cycle.
+#[rustfmt::skip]
+const CAUSES: &[(&str, &[&str])] = &[
+    ("quorum", &["peer", "groups", "storage"]),
+    ("groups", &["storage"]),
+    ("replication", &["quorum", "peer"]),
+    ("drift", &["quorum", "peer"]),
+    ("refusals", &["quorum", "replication"]),
+    ("api-sessions-unreplicated", &["peer"]),
+    ("dhcp-lease-file", &["storage"]),
+    ("metrics-dropped", &["storage", "clocks"]),
+    ("interface-down", &["devices"]),
+    ("interfaces", &["devices", "interface-down", "interface-disabled"]),
+    ("service-path-down", &["dhcp-no-lease", "gateway-down"]),
+    ("next-hop", &["dhcp-no-lease", "gateway-down", "interfaces", "service-path-down"]),
+    ("dns-no-resolver", &["next-hop"]),
+    ("peer-unreachable", &["next-hop"]),
+    ("routing", &["process-exited", "bgp-neighbor-down"]),
+    ("standby", &[
+        "peer", "interfaces", "dnsmasq-down", "host-link-failed", "host-service-down", "quorum", "groups", "configuration",
+        "replication", "drift", "storage",
+    ]),
+];
+
+/// For each of the current `kinds`, the index of its root cause; `None` if it is a root cause itself.
+pub fn root_causes(kinds: &[&str]) -> Vec<Option<usize>> {
+    let cause = |index: &usize| {
+        let kind = kinds.get(*index)?;
+        let (_, causes) = CAUSES.iter().find(|(it, _)| it == kind)?;
+        causes
+            .iter()
+            .find_map(|cause| kinds.iter().position(|it| it == cause))
+    };
+    let root = |index| {
+        core::iter::successors(cause(&index), cause)
+            .take(CAUSES.len())
+            .last()
+    };
+    (0..kinds.len()).map(root).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Definition;
+
+    #[test]
+    fn a_failed_peer_explains_its_consequences_but_no_other_fault() {
+        let kinds = ["quorum", "peer", "replication", "drift", "dnsmasq-down"];
+        assert_eq!(root_causes(&kinds), [Some(1), None, Some(1), Some(1), None]);
+    }
+
+    #[test]
+    fn all_kinds_are_in_the_catalogue_and_none_causes_itself() {
+        fn visit(kind: &str, depth: usize) {
+            assert_eq!(Definition::of(kind).kind, kind);
+            assert!(depth < CAUSES.len(), "{kind} is on a cycle");
+            for cause in CAUSES.iter().filter(|it| it.0 == kind).flat_map(|it| it.1) {
+                visit(cause, depth + 1);
+            }
+        }
+        for (kind, _) in CAUSES {
+            visit(kind, 0);
+        }
+    }
+}
