@@ -74,7 +74,7 @@ fn entries_that_are_acknowledged_before_they_are_on_the_disk_are_caught() {
 #[test]
 #[ignore = "full tier"]
 fn votes_that_are_given_before_they_are_on_the_disk_are_caught() {
-    caught_by((Topology::PairWitness, 51), Mutant::VoteBeforeSync);
+    caught_by((Topology::PairWitness, 34), Mutant::VoteBeforeSync);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn content_that_is_sent_to_the_witness_is_caught() {
 #[test]
 #[ignore = "full tier"]
 fn an_answered_batch_that_is_forgotten_is_caught() {
-    caught_by((Topology::PairWitness, 262), Mutant::AnsweredForgotten);
+    caught_by((Topology::PairWitness, 90), Mutant::AnsweredForgotten);
 }
 
 #[test]
