@@ -313,9 +313,29 @@ async fn completion_knows_commands_the_schema_the_candidate_and_the_node() {
     site.close().await;
 }
 
-/// Lines are made of what completion offers, so that they get deep, and of anything.
+/// A random word can become a file name, so the test runs itself again in a temporary directory.
 #[test]
 fn no_line_makes_it_panic_and_a_mistake_changes_nothing() {
+    const IS_CHILD: &str = "TANDEM_RANDOM_SHELL_LINES";
+    if std::env::var_os(IS_CHILD).is_some() {
+        return execute_random_lines();
+    }
+    let scratch = tempfile::tempdir().unwrap();
+    let output = std::process::Command::new(std::env::current_exe().unwrap())
+        .arg("no_line_makes_it_panic")
+        .env(IS_CHILD, "1")
+        .current_dir(scratch.path())
+        .output()
+        .unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && report.contains(" 1 passed"),
+        "{report}"
+    );
+}
+
+/// Executes lines of completions and random words. No word contains a slash.
+fn execute_random_lines() {
     /// These write files, read the terminal or wait.
     const SPARED: [&str; 6] = ["export", "import", "save", "set", "drill", "watch"];
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -324,7 +344,7 @@ fn no_line_makes_it_panic_and_a_mistake_changes_nothing() {
         Just("x".to_owned()),
         Just("1".to_owned()),
         "[|?\"#\\\\ -]{1,3}",
-        "[^a-z]{0,4}"
+        "[^a-z/]{0,4}"
     ];
     let word = (any::<Index>(), proptest::option::weighted(0.2, odd));
     let lines = proptest::collection::vec(proptest::collection::vec(word, 1..7), 12);
