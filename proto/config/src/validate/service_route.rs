@@ -132,6 +132,7 @@ fn check_hops<'a>(
         check_gateway(hop, interface, findings);
         if let Some(service) = service {
             check_gateway_family(hop, service, findings);
+            warn_of_missing_gateway(route, hop, interface, service, findings);
         }
         if let Some(half) = router.other_half_of(interface) {
             check_other_half(hop, half, &hops, findings);
@@ -156,6 +157,48 @@ fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings
             &GATEWAY_IP,
             format!("it is in no subnet of {}", interface.name),
             "type the address of a neighbour on this interface's link",
+        ));
+    }
+}
+
+/// Without a gateway, a next-hop reaches only the hosts on its link.
+fn warn_of_missing_gateway(
+    route: &Block,
+    hop: &Block,
+    interface: &Interface<'_>,
+    service: &Block,
+    findings: &mut Findings,
+) {
+    if interface.is_host || service.peek(&SERVICE_ENABLED) == Some(false) {
+        return;
+    }
+    let destinations: Vec<IpNet> = match route.peek::<IpAddr>(&NAT_TARGET) {
+        Some(target) => vec![target.into()],
+        None => service.all(&SERVICE_ADDRESS).unwrap_or_default(),
+    };
+    let is_unreachable = |prefix: &&IpNet| {
+        let v4 = prefix.addr().is_ipv4();
+        let mut gateways = interface
+            .addresses
+            .iter()
+            .filter_map(|it| it.gateway)
+            .chain(hop.peek(&GATEWAY_IP));
+        let mut subnets = interface.addresses.iter().filter_map(|it| it.subnet);
+        let has_gateway = gateways.any(|it| it.is_ipv4() == v4)
+            || (v4 && super::dhcp::is_client(interface.block));
+        has_family(interface, v4)
+            && !has_gateway
+            && !prefix.addr().is_multicast()
+            && !subnets.any(|it| it.contains(*prefix))
+    };
+    if let Some(prefix) = destinations.iter().find(is_unreachable) {
+        findings.warning(hop.complain(
+            format!(
+                "{} has no gateway for {prefix}, so service {} reaches only hosts on that link",
+                interface.name,
+                service.key()
+            ),
+            "add a gateway to the interface's address, or a gateway-ip to this next-hop",
         ));
     }
 }

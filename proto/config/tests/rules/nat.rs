@@ -11,6 +11,7 @@ fn site(more: &str) -> Site {
         R nat-pool p address-pool 203.0.113.16/30;
         authority service far address 198.18.0.0/15; authority service far scope public;
         R service-route far service-name far; R service-route far next-hop a wan source-nat-pool p;
+        R service-route far next-hop a wan gateway-ip 203.0.113.254;
         R icmp-probe-profile q probe-address 198.18.0.1;
         R service-route far reachability-detection probe q icmp-probe-profile q;";
     let lines = base
@@ -178,7 +179,11 @@ fn ranks_and_probes_are_refused_where_they_would_have_no_effect() {
 fn a_second_route_needs_version_16() {
     let mut site = Site::good().without("R service-route internet");
     for name in ["one", "two"] {
-        for line in ["service-name internet", "next-hop a wan", "next-hop b wan"] {
+        for line in [
+            "service-name internet",
+            "next-hop a wan gateway-ip 203.0.113.254",
+            "next-hop b wan gateway-ip 203.0.113.254",
+        ] {
             site = site.with(&format!("R service-route {name} {line}"));
         }
     }

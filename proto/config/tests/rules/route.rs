@@ -42,6 +42,27 @@ fn hops() -> Site {
         .with("R service-route internet next-hop b wan node-name b")
 }
 
+/// [`hops`] for a service that needs no gateway.
+fn on_link() -> Site {
+    hops()
+        .without("authority service internet address")
+        .with("authority service internet address 203.0.113.128/25")
+}
+
+#[test]
+fn a_next_hop_without_a_gateway_warns_of_destinations_beyond_its_link() {
+    hops().warns(&[
+        (
+            " service-route internet next-hop a wan",
+            "wan has no gateway for 0.0.0.0/0",
+        ),
+        (
+            " service-route internet next-hop b wan",
+            "wan has no gateway for 0.0.0.0/0",
+        ),
+    ]);
+}
+
 #[test]
 fn next_hops_get_their_gateway_or_the_interface_s() {
     let gateways = |site: Site| {
@@ -55,7 +76,7 @@ fn next_hops_get_their_gateway_or_the_interface_s() {
         }
     };
     let both = |gateway| vec![("a".to_owned(), 2, gateway), ("b".to_owned(), 2, gateway)];
-    assert_eq!(gateways(hops()), both(None));
+    assert_eq!(gateways(on_link()), both(None));
     let wan =
         "device-interface wan network-interface wan address 203.0.113.1 gateway 203.0.113.254";
     let inherited = || hops().with(&format!("A {wan}")).with(&format!("B {wan}"));
@@ -81,10 +102,10 @@ fn a_gateway_that_no_next_hop_uses_is_doubted() {
 #[test]
 fn both_halves_of_a_shared_interface_are_next_hops_alike() {
     assert_eq!(
-        hops()
+        on_link()
             .without("R service-route internet next-hop b")
             .is_good(),
-        hops().is_good()
+        on_link().is_good()
     );
     hops()
         .with("R service-route internet next-hop a wan gateway-ip 203.0.113.254")
