@@ -16,10 +16,13 @@ use types::{Fingerprint, MemberKind};
 use crate::certificate::{Certificate, NotACertificate};
 use crate::key::{Request, RequestError};
 use crate::subject::{Label, Subject};
+use crate::validity::Validity;
 
 /// Certificates are valid from so many seconds before they are made: members' clocks differ.
 const BACKDATED: u64 = 3_600;
 const DAY: u64 = 86_400;
+/// The latest date in any certificate.
+pub(crate) const YEAR_9000: u64 = 221_845_392_000;
 
 /// Signs members' certificates.
 pub struct Authority {
@@ -112,10 +115,23 @@ impl Authority {
     /// A certificate for `member`, if the request was made by the owner of its key for that name.
     pub fn sign(
         &self,
-        (member, kind): (&Label, MemberKind),
+        member: (&Label, MemberKind),
         request: &Request,
         now: u64,
         lifetime: u64,
+    ) -> Result<Certificate, AuthorityError> {
+        let validity = Validity {
+            from: now.saturating_sub(BACKDATED.min(lifetime)),
+            until: now.saturating_add(lifetime),
+        };
+        self.issue(member, request, validity)
+    }
+
+    pub(crate) fn issue(
+        &self,
+        (member, kind): (&Label, MemberKind),
+        request: &Request,
+        validity: Validity,
     ) -> Result<Certificate, AuthorityError> {
         let subject = Subject {
             cluster: self.cluster.clone(),
@@ -124,8 +140,7 @@ impl Authority {
         let key = request.verified(&subject)?;
         let mut params = CertificateParams::new(subject.names(kind))?;
         params.distinguished_name = name(member.as_str(), &self.cluster);
-        let from = now.saturating_sub(BACKDATED.min(lifetime));
-        set_dates(&mut params, from, now.saturating_add(lifetime))?;
+        set_dates(&mut params, validity.from, validity.until)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
@@ -166,7 +181,6 @@ fn name(common: &str, cluster: &Label) -> DistinguishedName {
 
 /// Makes the certificate valid from `from` until `until`. RFC 5280 knows dates to the year 9999.
 fn set_dates(params: &mut CertificateParams, from: u64, until: u64) -> Result<(), AuthorityError> {
-    const YEAR_9000: u64 = 221_845_392_000;
     if until > YEAR_9000 {
         return Err(AuthorityError::Date(until));
     }

@@ -5,16 +5,20 @@
 
 use std::sync::Arc;
 
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::default_provider;
+use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::certificate::Certificate;
+use crate::postdated::AllowPostdated;
+use crate::proof::{self, Chains, Proof};
 
 /// The protocol that gRPC speaks, in the words of TLS.
 const HTTP_2: &[u8] = b"h2";
@@ -24,6 +28,8 @@ const HTTP_2: &[u8] = b"h2";
 pub struct Credentials {
     certificate: Certificate,
     authorities: Vec<Certificate>,
+    chain: Arc<CertifiedKey>,
+    proof: Option<Proof>,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
 }
@@ -65,49 +71,72 @@ impl Credentials {
             }
         }
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| CredentialsError::NoKey)?;
-        Self::new(&chain, authorities, key)
+        let ders = chain.iter().map(|it| it.der().clone()).collect();
+        let certified = CertifiedKey::from_der(ders, key, &default_provider())
+            .map_err(CredentialsError::Unusable)?;
+        let certificate = chain
+            .into_iter()
+            .next()
+            .ok_or(CredentialsError::NoCertificate("this member"))?;
+        Self::new(certificate, Arc::new(certified), authorities, None)
+    }
+
+    /// Adds the proof of a node that holds the CA key. Such a node also accepts postdated certificates.
+    pub fn with_proof(self, proof: Option<Proof>) -> Result<Self, CredentialsError> {
+        Self::new(self.certificate, self.chain, self.authorities, proof)
+    }
+
+    /// The same credentials with the certificate and key in `pem`.
+    pub fn renewed(&self, pem: &str) -> Result<Self, CredentialsError> {
+        let authorities: String = self.authorities.iter().map(Certificate::to_pem).collect();
+        Self::from_pem(authorities.as_bytes(), pem.as_bytes(), pem.as_bytes())?
+            .with_proof(self.proof.clone())
     }
 
     fn new(
-        chain: &[Certificate],
+        certificate: Certificate,
+        chain: Arc<CertifiedKey>,
         authorities: Vec<Certificate>,
-        key: PrivateKeyDer<'static>,
+        proof: Option<Proof>,
     ) -> Result<Self, CredentialsError> {
         let unusable = CredentialsError::Unusable;
         let refused =
             |error: &dyn std::fmt::Display| CredentialsError::Authority(error.to_string());
-        let certificate = chain
-            .first()
-            .cloned()
-            .ok_or(CredentialsError::NoCertificate("this member"))?;
         let provider = Arc::new(default_provider());
-        let ders: Vec<CertificateDer<'static>> = chain
-            .iter()
-            .map(|certificate| certificate.der().clone())
-            .collect();
-        let shown = CertifiedKey::from_der(ders, key, &provider).map_err(unusable)?;
-        let shown = Arc::new(SingleCertAndKey::from(shown));
+        let shown = Arc::new(Chains::new(Arc::clone(&chain), proof.clone()));
         let roots = Arc::new(roots(&authorities).map_err(|error| refused(&error))?);
-        let known =
+        let mut clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 // A newcomer has no certificate yet; what it may ask without one, the service decides.
                 .allow_unauthenticated()
+                .add_root_hint_subjects([proof::CA_NAME.to_vec().into()])
                 .build()
                 .map_err(|error| refused(&error))?;
+        let mut servers: Arc<dyn ServerCertVerifier> =
+            WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
+                .build()
+                .map_err(|error| refused(&error))?;
+        if proof.is_some() {
+            clients = Arc::new(AllowPostdated(clients));
+            servers = Arc::new(AllowPostdated(servers));
+        }
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
-            .with_client_cert_verifier(known)
-            .with_cert_resolver(Arc::<SingleCertAndKey>::clone(&shown));
+            .with_client_cert_verifier(clients)
+            .with_cert_resolver(Arc::<Chains>::clone(&shown));
         server.alpn_protocols.push(HTTP_2.to_vec());
         let mut client = client_builder(&provider)
             .map_err(unusable)?
-            .with_root_certificates(roots)
+            .dangerous()
+            .with_custom_certificate_verifier(servers)
             .with_client_cert_resolver(shown);
-        client.alpn_protocols.push(HTTP_2.to_vec());
+        client.alpn_protocols = vec![HTTP_2.to_vec(), proof::ALPN.to_vec()];
         Ok(Self {
             certificate,
             authorities,
+            chain,
+            proof,
             server: Arc::new(server),
             client: Arc::new(client),
         })

@@ -6,6 +6,9 @@ use std::time::Duration;
 use x509_parser::certificate::X509CertificateParser;
 use x509_parser::nom::Parser;
 
+/// The start of 2025. A clock that shows an earlier date has not been set.
+pub const EARLIEST_UNIX_S: u64 = 1_735_689_600;
+
 /// When a certificate is valid, in seconds of Unix time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Validity {
@@ -21,6 +24,11 @@ impl Validity {
     pub const fn renew_at(self) -> u64 {
         let life = self.until.saturating_sub(self.from);
         self.from.saturating_add(life / 3 * 2)
+    }
+
+    /// Whether the certificate is valid at `now`.
+    pub const fn contains(self, now: u64) -> bool {
+        self.from <= now && now <= self.until
     }
 
     /// What is left of it at `now`; zero when it has ended.

@@ -1,7 +1,7 @@
 //! The periodic membership task, including certificate renewal. On each tick:
 //!
 //! - A node that can sign initializes an empty member list from the plan.
-//! - A member renews its certificate after two thirds of the validity period.
+//! - A member renews its certificate after two thirds of the validity period, or if it is postdated.
 //! - The leader takes leaving members out of its group, and off the list once they are out of both
 //!   groups.
 //! - The leader releases the port blocks of removed nodes.
@@ -9,14 +9,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use identity::{Certificate, Credentials, CredentialsError, Label, MemberKey, Subject, files};
+use identity::{Certificate, CredentialsError, Label, MemberKey, Subject, files};
 use raft_state::{ControlState, MemberRecord, MemberStanding, MembersCommand};
 use runtime::Shutdown;
 use tokio::sync::{mpsc, oneshot};
-use types::{Instant, MemberKind};
+use types::MemberKind;
 
 use super::join::issuer::Issuer;
 use super::leaving::{free_blocks, remove_leaving};
+use super::renewal_schedule::RenewalSchedule;
 use super::update::propose;
 use crate::handle::{Control, StateGroup};
 use crate::network::grpc::tls::record_of;
@@ -26,8 +27,6 @@ use crate::protocol::transport::Failure;
 
 /// Between two looks at what there is to do.
 const TICK: Duration = Duration::from_millis(200);
-/// After a renewal that did not work out.
-const AGAIN: Duration = Duration::from_mins(1);
 /// More than a certificate and its key take up.
 const FILE_BYTES: usize = 16 << 10;
 
@@ -83,7 +82,7 @@ impl MembershipTask {
     /// Runs until the end.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         let clock = self.control.local.clock;
-        let mut not_before = Instant::default();
+        let mut schedule = RenewalSchedule::default();
         loop {
             // Cancel safe: each branch only waits; a request is taken when its branch wins.
             tokio::select! {
@@ -99,19 +98,16 @@ impl MembershipTask {
             self.begin_list(&state).await;
             remove_leaving(&self.control, &self.state).await;
             free_blocks(&self.control).await;
-            if self.is_due() && clock.now() >= not_before {
+            let validity = self.tls.current().certificate().validity();
+            if schedule.is_due(validity, clock.unix_millis() / 1_000, clock.now())
+                && self.subject().is_some()
+            {
                 if let Err(error) = self.renew().await {
                     tracing::error!(%error, "this member's certificate was not renewed");
                 }
-                not_before = clock.now() + AGAIN;
+                schedule.attempted(clock.now());
             }
         }
-    }
-
-    fn is_due(&self) -> bool {
-        let validity = self.tls.current().certificate().validity();
-        let now = self.control.local.clock.unix_millis() / 1_000;
-        self.subject().is_some() && validity.renew_at() <= now
     }
 
     /// Whom this member's certificate is for, if the cluster made it.
@@ -142,11 +138,7 @@ impl MembershipTask {
             None => self.sign(&subject).await?,
         };
         let Signed { certificate, file } = self.unkept.insert(signed);
-        let authorities = self.tls.current();
-        let authorities = authorities.authorities().iter().map(Certificate::to_pem);
-        let authorities: String = authorities.collect();
-        let credentials =
-            Credentials::from_pem(authorities.as_bytes(), file.as_bytes(), file.as_bytes())?;
+        let credentials = self.tls.current().renewed(file)?;
         files::replace(&self.files.cert, file, files::Readers::Owner)?;
         self.tls.renew(credentials);
         tracing::info!(

@@ -4,5 +4,6 @@ pub(crate) mod admin;
 pub(crate) mod join;
 pub(crate) mod leaving;
 pub(crate) mod maintenance;
+mod renewal_schedule;
 pub(crate) mod signer;
 mod update;

@@ -1,10 +1,12 @@
 //! In-memory TLS handshakes with valid and invalid credentials.
 
+mod wrong_date;
+
 use rustls::{ClientConnection, Connection, ServerConnection};
 use types::MemberKind;
 
 use super::*;
-use crate::{Authority, Credentials, Label, MemberKey, Secret, Subject};
+use crate::{Authority, Credentials, Label, MemberKey, Presented, Secret, Subject};
 
 /// Certificates are checked against the real clock, so they are made valid for all of its time.
 const NOW: u64 = 1_700_000_000;
@@ -73,8 +75,8 @@ fn shake(
     assert!(!client.is_handshaking() && !server.is_handshaking());
     let shown = server.peer_certificates();
     Ok(shown
-        .and_then(|chain| chain.first())
-        .map(|first| fingerprint(first)))
+        .and_then(Presented::of)
+        .map(|it| it.certificate.fingerprint()))
 }
 
 fn carry(from: &mut Connection, to: &mut Connection) -> Result<(), String> {

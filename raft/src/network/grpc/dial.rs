@@ -20,7 +20,7 @@ use types::NodeId;
 use super::cancellable::Cancellable;
 use super::link_failure::dies;
 use super::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
-use super::tls::{Tls, shown_by_server};
+use super::tls::Tls;
 use crate::network::tls_files;
 use crate::peers::local::Local;
 use crate::plan::{Member, MemberKind};
@@ -160,8 +160,8 @@ async fn secured(
     let stream = reach(local, address, member.addresses.len()).await?;
     let connected = tls.connector().connect(name, stream).await;
     let stream = connected?;
-    let shown = shown_by_server(&stream);
-    tls.check_member(&local.roster.now(), member, shown.as_ref())
+    let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    tls.check_member(local, member, shown)
         .map_err(|failure| io::Error::new(io::ErrorKind::PermissionDenied, failure.to_string()))?;
     Ok(stream)
 }

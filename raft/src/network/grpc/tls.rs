@@ -9,14 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use identity::{Certificate, Credentials, Label, Subject};
-use raft_state::{CertificateRecord, CertificateStatus};
+use identity::{Authority, Certificate, Credentials, Label, Presented, Proof, Subject};
+use raft_state::{CertificateRecord, CertificateStatus, Members};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use types::Name;
 
 use crate::error::StartError;
+use crate::peers::local::Local;
 use crate::peers::roster::View;
 use crate::plan::{Member, TlsFiles};
 use crate::protocol::transport::Failure;
@@ -40,6 +41,14 @@ impl Tls {
         let credentials = read(files)?;
         let subject = subject(cluster, name);
         let named = subject.filter(|subject| credentials.certificate().is_of(subject));
+        let proof = named.as_ref().and_then(|it| proof(files, &credentials, it));
+        let credentials = credentials
+            .with_proof(proof)
+            .map_err(|source| StartError::Tls {
+                cert: files.cert.clone(),
+                ca: files.ca.clone(),
+                source,
+            })?;
         let tls = Self(Arc::new(Shared {
             current: ArcSwap::from_pointee(credentials),
             number: AtomicU64::new(0),
@@ -106,20 +115,19 @@ impl Tls {
         ServerName::try_from(text).ok()
     }
 
-    /// Whether `member` may show `shown`, as the members have agreed.
+    /// Whether `member` may present the verified `chain`, according to the member list.
     pub(crate) fn check_member(
         &self,
-        view: &View,
+        local: &Local,
         member: &Member,
-        shown: Option<&CertificateDer<'_>>,
+        chain: &[CertificateDer<'_>],
     ) -> Result<CertificateRecord, Failure> {
         let name = &member.name;
         let refused = |reason: &str| Failure::Untrusted(format!("{name}: {reason}"));
-        let shown = shown.ok_or_else(|| refused("no certificate"))?;
-        let certificate = Certificate::from_der(shown.clone().into_owned())
-            .map_err(|_| refused("the certificate cannot be read"))?;
-        let record = record_of(&certificate);
-        judged(view, member, record)?;
+        let shown = chain.first().ok_or_else(|| refused("no certificate"))?;
+        let record =
+            identify(local, chain).ok_or_else(|| refused("the certificate cannot be read"))?;
+        judged(&local.roster.now(), member, record)?;
         let expected = self
             .server_name(name)
             .ok_or_else(|| refused("is not a valid certificate name"))?;
@@ -173,20 +181,39 @@ pub(crate) fn read(files: &TlsFiles) -> Result<Credentials, StartError> {
     )
 }
 
-/// The certificate that came with a connection.
-pub(crate) fn shown<T>(request: &tonic::Request<T>) -> Option<CertificateDer<'static>> {
-    request.peer_certs()?.first().cloned()
+/// `None` without a usable CA key; loading the signer reports why.
+fn proof(files: &TlsFiles, credentials: &Credentials, node: &Subject) -> Option<Proof> {
+    let key = identity::files::read(&files.issuing.as_ref()?.authority_key).ok()?;
+    let certificate = credentials.authorities().first()?.clone();
+    let authority = Authority::from_pem(node.cluster.clone(), certificate, &key).ok()?;
+    Proof::new(&authority, node)
 }
 
-/// The same, out of a handshake that has just ended.
-pub(crate) fn shown_by_server(
-    stream: &tokio_rustls::client::TlsStream<tokio::net::TcpStream>,
-) -> Option<CertificateDer<'static>> {
-    let (_, session) = stream.get_ref();
-    let first = session.peer_certificates()?.first()?;
-    Certificate::from_der(first.clone().into_owned())
-        .ok()
-        .map(|certificate| certificate.der().clone())
+/// The certificate chain of a request's connection.
+pub(crate) fn shown<T>(request: &tonic::Request<T>) -> Arc<Vec<CertificateDer<'static>>> {
+    request.peer_certs().unwrap_or_default()
+}
+
+/// The record to look up in the member list for a verified `chain`.
+pub(crate) fn identify(local: &Local, chain: &[CertificateDer<'_>]) -> Option<CertificateRecord> {
+    let now_unix_s = local.clock.unix_millis() / 1_000;
+    Some(lookup_record(
+        &Presented::of(chain)?,
+        local.roster.now().list(),
+        now_unix_s,
+    ))
+}
+
+/// A member that has missed a renewal recognizes it by its later expiry. That fails while the list holds a postdated
+/// certificate, so a holder of the CA key then counts as renewed. The list still refuses dismissed certificates.
+fn lookup_record(presented: &Presented, list: &Members, now_unix_s: u64) -> CertificateRecord {
+    let mut record = record_of(&presented.certificate);
+    let latest = now_unix_s.saturating_add(Authority::MEMBER_LIFETIME);
+    let mut listed = list.iter().flat_map(|it| &it.certificates);
+    if presented.has_proof && listed.any(|it| it.until_unix_s > latest) {
+        record.until_unix_s = u64::MAX;
+    }
+    record
 }
 
 /// What the list keeps of a certificate.
@@ -194,5 +221,62 @@ pub(crate) fn record_of(certificate: &Certificate) -> CertificateRecord {
     CertificateRecord {
         fingerprint: certificate.fingerprint(),
         until_unix_s: certificate.validity().until,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use identity::MemberKey;
+    use raft_state::{
+        Certificates, ControlCommand, ControlState, MemberRecord, MemberStanding, MembersCommand,
+    };
+    use types::{MemberKind, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn a_postdated_record_hides_no_renewal_and_readmits_no_replaced_node() {
+        const NOW: u64 = 1_800_000_000;
+        const YEAR: u64 = Authority::MEMBER_LIFETIME;
+        let (id, name) = (NodeId(1), Name::from("a"));
+        let subject = subject("lab", &name).unwrap();
+        let authority = Authority::found(subject.cluster.clone(), NOW).unwrap();
+        let [replaced, postdated, unlisted] = [NOW, NOW + YEAR, NOW].map(|date| {
+            let request = MemberKey::generate().unwrap().request(&subject).unwrap();
+            authority
+                .sign((&subject.member, MemberKind::Node), &request, date, YEAR)
+                .unwrap()
+        });
+        let mut state = ControlState::default();
+        for certificate in [&replaced, &postdated] {
+            let record = MemberRecord {
+                id,
+                name: name.clone(),
+                kind: MemberKind::Node,
+                addresses: Vec::new(),
+                certificates: vec![record_of(certificate)],
+                software: String::new(),
+                since_unix_s: NOW,
+                standing: MemberStanding::Member,
+            };
+            state.apply(&ControlCommand::Members(MembersCommand::SetMember {
+                record,
+                certificates: Certificates::Replace,
+                now_unix_s: NOW,
+            }));
+        }
+        let accepts = |certificate: &Certificate, has_proof, now| {
+            let presented = Presented {
+                certificate: certificate.clone(),
+                has_proof,
+            };
+            state
+                .members()
+                .is_shown_by(id, lookup_record(&presented, state.members(), now))
+        };
+        assert!(accepts(&unlisted, true, NOW));
+        assert!(!accepts(&unlisted, false, NOW));
+        assert!(!accepts(&unlisted, true, NOW + YEAR));
+        assert!(!accepts(&replaced, true, NOW));
     }
 }

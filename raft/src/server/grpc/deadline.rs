@@ -6,11 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use identity::Certificate;
 use raft_state::CertificateRecord;
 use rustls::pki_types::CertificateDer;
 
-use crate::network::grpc::tls::record_of;
+use crate::network::grpc::tls::identify;
 use crate::peers::local::Local;
 
 /// Longer than a newcomer waits for its answer.
@@ -23,11 +22,10 @@ pub(super) struct ClientIdentity {
 }
 
 impl ClientIdentity {
-    pub(super) fn new(local: Arc<Local>, shown: Option<&CertificateDer<'_>>) -> Self {
-        let read = shown.and_then(|shown| Certificate::from_der(shown.clone().into_owned()).ok());
+    pub(super) fn new(local: Arc<Local>, chain: &[CertificateDer<'_>]) -> Self {
         Self {
+            shown: identify(&local, chain),
             local,
-            shown: read.as_ref().map(record_of),
         }
     }
 

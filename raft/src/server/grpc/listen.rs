@@ -113,7 +113,7 @@ async fn handshake(tls: Tls, local: Arc<Local>, guest: Admitted) -> Option<Secur
 /// Whoever is known may stay, unless there are too many that come from elsewhere, and all others have a short time.
 fn visited(stream: TlsStream<Cancellable<Admitted>>, local: Arc<Local>) -> Option<Secured> {
     let (guest, session) = stream.get_ref();
-    let shown = session.peer_certificates().and_then(<[_]>::first);
+    let shown = session.peer_certificates().unwrap_or_default();
     let visitor = ClientIdentity::new(local, shown);
     let may_stay = !visitor.is_known() || guest.inner().place().vouch();
     may_stay.then(|| Cancellable::new(stream, visitor.overstays()))

@@ -10,7 +10,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use identity::Certificate;
 use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::body::Body;
@@ -19,7 +18,7 @@ use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tower::{Layer, Service};
 
 use super::buffered_body::BufferedBody;
-use crate::network::grpc::tls::record_of;
+use crate::network::grpc::tls::identify;
 use crate::peers::local::Local;
 
 /// The one question that needs no certificate.
@@ -72,12 +71,10 @@ impl RequestLimitLayer {
         }
         let connection = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
         let shown = connection.and_then(TlsConnectInfo::peer_certs);
-        let shown = shown.as_ref().and_then(|shown| shown.first());
-        let read = shown.map(|shown| Certificate::from_der(shown.clone().into_owned()));
-        match read {
-            Some(Ok(shown)) if self.local.roster.now().knows(record_of(&shown)) => Caller::Member,
-            Some(Ok(_)) => Caller::Newcomer,
-            Some(Err(_)) | None => Caller::Nobody,
+        match shown.and_then(|chain| identify(&self.local, &chain)) {
+            Some(shown) if self.local.roster.now().knows(shown) => Caller::Member,
+            Some(_) => Caller::Newcomer,
+            None => Caller::Nobody,
         }
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use identity::fingerprint;
 use proto::raft::admission_server::Admission;
 use proto::raft::peering_server::Peering;
 use proto::raft::{
@@ -17,7 +16,7 @@ use types::NodeId;
 
 use crate::membership::join::issuer::Issuer;
 use crate::network::grpc::status::{heard, told};
-use crate::network::grpc::tls::{Tls, judged, shown};
+use crate::network::grpc::tls::{Tls, identify, judged, shown};
 use crate::peers::removal::Dismissed;
 use crate::plan::{Member, MemberKind};
 use crate::protocol::transport::Failure;
@@ -53,9 +52,8 @@ impl Service {
                 shown: None,
             });
         };
-        let view = self.server.local.roster.now();
         let shown = tls
-            .check_member(&view, &sender, shown(request).as_ref())
+            .check_member(&self.server.local, &sender, &shown(request))
             .map_err(told)?;
         Ok(Checked {
             sender,
@@ -100,7 +98,7 @@ impl Service {
     fn dismissed(&self, request: &Request<HelloRequest>) -> Option<Dismissed> {
         self.tls.as_ref()?;
         let source = NodeId(u8::try_from(request.get_ref().source).ok()?);
-        let print = fingerprint(&shown(request)?);
+        let print = identify(&self.server.local, &shown(request))?.fingerprint;
         self.server.local.roster.now().dismissed(source, print)
     }
 
