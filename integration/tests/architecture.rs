@@ -73,7 +73,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("dhcp", &["types", "wire", "config", "runtime"]),
-    ("ops", &["types", "proto", "runtime", "recovery"]),
+    (
+        "ops",
+        &["types", "proto", "runtime", "recovery", "identity"],
+    ),
     ("telemetry", &["types", "runtime"]),
     ("client", &[]),
     ("archive", &["types", "metrics", "alarms"]),

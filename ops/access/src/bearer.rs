@@ -12,6 +12,9 @@ use types::access::{Caller, Holder};
 use crate::authenticator::{caller, of_key};
 use crate::secret::hash_key;
 
+/// A login token with more time left was issued before the clock was set back, and is refused.
+const MAX_LOGIN_S: u64 = 86_400;
+
 /// The users and API keys that may access an HA pair.
 pub struct Realm<'a> {
     /// As it is configured.
@@ -57,8 +60,9 @@ impl Realm<'_> {
     fn of_login(&self, known: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
         let (claim, _) = known.split_once('/')?;
         let (token, user, until) = self.signed(claim)?;
-        (id(claim, &hash_key(&token)) == known && unix_s < until)
-            .then(|| (caller(user, "login"), Some(until)))
+        (id(claim, &hash_key(&token)) == known
+            && (1..=MAX_LOGIN_S).contains(&until.saturating_sub(unix_s)))
+        .then(|| (caller(user, "login"), Some(until)))
     }
 
     /// The token for `claim`, whose it is, and until when.
@@ -125,6 +129,12 @@ mod tests {
             hash_password("other", &[7; 16]).unwrap()
         );
         assert_eq!(realm(&access(&[&other])).holder(&found.id, 99), None);
+    }
+
+    #[test]
+    fn a_login_from_a_future_date_is_refused() {
+        let token = realm(&team()).login("ann", 365 * 86_400, &[3; 8]).unwrap();
+        assert_eq!(realm(&team()).bearer(&token, 0), None);
     }
 
     #[test]

@@ -163,7 +163,7 @@ pub(super) async fn run(
             }
             Some(_) = connections.join_next() => continue,
             _ = refresh.tick() => {
-                certificate.refresh();
+                certificate.refresh(context.clock);
                 continue;
             }
         };

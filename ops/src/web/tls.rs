@@ -1,7 +1,7 @@
 //! Loads the operator's HTTPS certificate, or generates a self-signed one if there is none.
 
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+mod self_signed;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +11,25 @@ use runtime::Clock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
+use types::Instant;
 
+use self::self_signed::SelfSigned;
 use super::port::Settings;
 
 /// The operator's key and chain, in one file so that they change together.
 const GIVEN: &str = "api.pem";
-/// Apple's systems refuse a certificate that is good for longer than 825 days.
-const VALIDITY: Duration = Duration::from_hours(800 * 24);
-/// One of the node's own that is older is made anew when it begins to listen.
-const RENEWAL: Duration = Duration::from_hours(400 * 24);
+/// A running node keeps a self-signed certificate for this long outside its dates, in case the clock is wrong.
+const REPLACEMENT_DELAY: Duration = Duration::from_mins(10);
 
 pub(super) struct Certificate {
     pub(super) acceptor: TlsAcceptor,
     leaf: Vec<u8>,
     /// The operator's file, and what was last read there.
     given: (PathBuf, Vec<u8>),
+    /// `None` while the operator's certificate is in use.
+    own: Option<SelfSigned>,
+    /// When the self-signed certificate was loaded or last found valid.
+    valid_at: Instant,
 }
 
 impl Certificate {
@@ -35,28 +39,25 @@ impl Certificate {
         clock: Clock,
     ) -> Result<Self, String> {
         let given = directory.join(GIVEN);
-        let own = directory.join(format!("api-{}.pem", settings.listen.ip()));
-        let now = Duration::from_millis(clock.unix_millis());
-        let made = own
-            .metadata()
-            .and_then(|it| it.modified())
-            .ok()
-            .and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
-        let file = if given.exists() { &given } else { &own };
+        let name = format!(
+            "Tandem node {}.{}",
+            settings.site.node, settings.site.router
+        );
+        let own = (!given.exists()).then(|| SelfSigned::new(directory, settings.listen.ip(), name));
+        let file = own.as_ref().map_or(&given, |it| &it.file).clone();
         let wrong =
             |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", file.display());
-        if *file == own && made.is_none_or(|made| now.abs_diff(made) > RENEWAL) {
-            let (pem, certificate) = generate(settings, now).map_err(|error| wrong(&error))?;
-            if let Err(error) = save(&own, &pem, &certificate) {
-                tracing::warn!(%error, file = %own.display(), "cannot save a new API certificate; using the previous one, or a temporary one");
-                if !own.exists() {
-                    return Self::of(pem.as_bytes(), (given.clone(), Vec::new()))
-                        .map_err(|error| wrong(&error));
-                }
-            }
-        }
-        let pem = std::fs::read(file).map_err(|error| wrong(&error))?;
-        Self::of(&pem, (given.clone(), pem.clone())).map_err(|error| wrong(&error))
+        let pem = match &own {
+            Some(own) => own.load(clock.unix_millis() / 1_000),
+            None => std::fs::read(&file).map_err(Into::into),
+        };
+        let pem = pem.map_err(|error| wrong(&error))?;
+        let loaded = Self::of(&pem, (given, pem.clone())).map_err(|error| wrong(&error))?;
+        Ok(Self {
+            own,
+            valid_at: clock.now(),
+            ..loaded
+        })
     }
 
     fn of(pem: &[u8], given: (PathBuf, Vec<u8>)) -> Result<Self, Box<dyn std::error::Error>> {
@@ -79,11 +80,46 @@ impl Certificate {
             acceptor: Arc::new(config).into(),
             leaf,
             given,
+            own: None,
+            valid_at: Instant::START,
         })
     }
 
+    /// Follows the operator's file and the date.
+    pub(super) fn refresh(&mut self, clock: Clock) {
+        self.follow_file();
+        if let Err(error) = self.follow_date(clock.unix_millis() / 1_000, clock.now()) {
+            tracing::debug!(%error, "cannot replace the self-signed API certificate");
+        }
+    }
+
+    /// Replaces a self-signed certificate that is not valid at `unix_s`.
+    fn follow_date(&mut self, unix_s: u64, now: Instant) -> Result<(), Box<dyn std::error::Error>> {
+        let Some(own) = &self.own else {
+            return Ok(());
+        };
+        if identity::Certificate::from_der(self.leaf.clone())?
+            .validity()
+            .contains(unix_s)
+        {
+            self.valid_at = now;
+            return Ok(());
+        }
+        if now - self.valid_at < REPLACEMENT_DELAY {
+            own.reinstate(unix_s)?;
+        } else {
+            own.prepare(unix_s)?;
+        }
+        let next = Self::of(&std::fs::read(&own.file)?, self.given.clone())?;
+        if next.leaf != self.leaf {
+            tracing::info!(sha256 = next.fingerprint(), "API certificate replaced");
+            (self.acceptor, self.leaf) = (next.acceptor, next.leaf);
+        }
+        Ok(())
+    }
+
     /// Takes the operator's file if that has changed. One that is no good changes nothing.
-    pub(super) fn refresh(&mut self) {
+    fn follow_file(&mut self) {
         let (file, read) = &mut self.given;
         let Some(pem) = std::fs::read(&file).ok().filter(|pem| pem != read) else {
             return;
@@ -103,36 +139,5 @@ impl Certificate {
     }
 }
 
-/// Returns a new key with its certificate, and the certificate alone, in PEM.
-fn generate(settings: &Settings, now: Duration) -> Result<(String, String), rcgen::Error> {
-    let mut parameters = rcgen::CertificateParams::new([settings.listen.ip().to_string()])?;
-    let name = format!(
-        "Tandem node {}.{}",
-        settings.site.node, settings.site.router
-    );
-    parameters
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, name);
-    parameters.not_before =
-        rcgen::date_time_ymd(1970, 1, 1) + now.saturating_sub(Duration::from_hours(24));
-    parameters.not_after = parameters.not_before + VALIDITY;
-    parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
-    let key = rcgen::KeyPair::generate()?;
-    let certificate = parameters.self_signed(&key)?.pem();
-    Ok((key.serialize_pem() + &certificate, certificate))
-}
-
-/// Writes `pem` to `file`, and `certificate` beside it for clients to trust.
-fn save(file: &Path, pem: &str, certificate: &str) -> std::io::Result<()> {
-    let draft = file.with_extension("new");
-    let mut written = std::fs::File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&draft)?;
-    written.write_all(pem.as_bytes())?;
-    written.sync_all()?;
-    std::fs::write(file.with_extension("crt"), certificate)?;
-    std::fs::rename(draft, file)
-}
+#[cfg(test)]
+mod tests;

@@ -100,7 +100,9 @@ impl Layout {
             Self::Setup => "",
             Self::Extended => include_str!("extended.conf"),
             Self::Office => {
-                return Ok(include_str!("../../../../proto/config/examples/office.conf").to_owned());
+                return Ok(
+                    include_str!("../../../../proto/config/examples/office.conf").to_owned(),
+                );
             }
         };
         let output = tandem().args(SETUP.split(' ')).output()?;
