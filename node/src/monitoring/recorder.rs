@@ -53,6 +53,7 @@ pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<StoreStats>) {
         if end <= last_end {
             if end + step < last_end {
                 // The clock was set back.
+                last_end = end;
                 kept.send_modify(|kept| kept.is_dropping = true);
             }
             continue;

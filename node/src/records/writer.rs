@@ -44,6 +44,16 @@ impl Archive {
 
     /// Deletes what is too old; gives the bytes that are left.
     pub(crate) fn expire(&mut self, now: u64, tiers: &[Retention]) -> u64 {
+        for (node, store) in &mut self.stores {
+            if let Err(error) = store.discard_future(now, tiers) {
+                tracing::debug!(%error, node, "cannot discard metric samples from a future date");
+            }
+        }
+        let now = self
+            .stores
+            .values()
+            .map(|it| it.expiry_time(now))
+            .fold(now, u64::min);
         self.stores
             .values_mut()
             .for_each(|store| store.expire(now, tiers));

@@ -3,6 +3,8 @@
 //! A coarser frame is rolled up from the finer frames on disk when its interval ends. A crash therefore loses
 //! no in-memory aggregate, and a restarted node completes pending roll-ups.
 
+mod clock_steps;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
