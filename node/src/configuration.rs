@@ -2,6 +2,7 @@
 
 pub(crate) mod cache;
 pub(crate) mod confirm;
+mod deadline;
 pub(crate) mod devices;
 pub(crate) mod reconcile;
 pub(crate) mod restart;

@@ -1,14 +1,16 @@
 //! Rolls back a commit that was not confirmed in time.
 //!
 //! Both nodes try, because the commit may have isolated either of them. The control group accepts only one
-//! rollback.
+//! rollback. The reconciler returns to the previous configuration without waiting for that.
 
 use std::time::Duration;
 
 use raft::Control;
 use raft_state::{ControlCommand, ControlState, Trial};
 use runtime::Clock;
-use types::Revision;
+
+use super::deadline::{Deadline, previous};
+use super::running::Running;
 
 /// Between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -16,17 +18,19 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Watches for as long as the control group runs.
 pub(crate) async fn watch(control: Control, clock: Clock) {
     let mut agreed = control.watch();
+    let mut deadline = Deadline::resume(&control.state(), clock.unix_millis(), clock.now());
     loop {
         let state = agreed.borrow_and_update().clone();
-        let is_on_trial = matches!(state.trial(), Some(Trial::Open { .. } | Trial::Lapsed));
-        if let Some(command) = due(&state, clock.unix_millis())
+        let ends_at = deadline.follow(&state, clock.now());
+        if ends_at.is_some_and(|at| at <= clock.now())
+            && let Some(command) = next_step(&state, clock.unix_millis())
             && let Err(error) = control.propose(command).await
         {
             tracing::debug!(%error, "cannot roll back the unconfirmed commit; retrying");
         }
         // Cancel safe: both only wait.
         tokio::select! {
-            () = clock.wait_until(is_on_trial.then(|| clock.now() + RETRY_INTERVAL)) => {}
+            () = clock.wait_until(ends_at.map(|at| at.max(clock.now() + RETRY_INTERVAL))) => {}
             news = agreed.changed() => {
                 if news.is_err() {
                     return;
@@ -36,25 +40,30 @@ pub(crate) async fn watch(control: Control, clock: Clock) {
     }
 }
 
-fn due(state: &ControlState, now_unix_ms: u64) -> Option<ControlCommand> {
+/// The message of the `unconfirmed-commit` alarm for `revision`, whose deadline is `until`.
+pub(crate) fn alarm_message(running: &Running, revision: &str, until: &str) -> String {
+    if running.reverted.is_none() {
+        return format!("revision {revision} is rolled back {until} unless it is confirmed");
+    }
+    format!(
+        "revision {revision} was not confirmed in time; this node runs revision {}, and the rollback awaits a quorum",
+        running.revision.0
+    )
+}
+
+fn next_step(state: &ControlState, now_unix_ms: u64) -> Option<ControlCommand> {
     let revision = state.revision();
     match state.trial()? {
-        Trial::Open { until_unix_ms } if until_unix_ms <= now_unix_ms => {
-            Some(ControlCommand::EndTrial {
-                revision,
-                confirmed: false,
-            })
-        }
+        Trial::Open { .. } => Some(ControlCommand::EndTrial {
+            revision,
+            confirmed: false,
+        }),
         Trial::Lapsed => Some(ControlCommand::SetConfig {
             base: revision,
-            text: state
-                .history()
-                .get(Revision(revision.0.checked_sub(1)?))?
-                .text
-                .clone(),
+            text: previous(state)?.text.clone(),
             author: format!("rollback of unconfirmed revision {}", revision.0),
             at_unix_ms: now_unix_ms,
         }),
-        Trial::Open { .. } | Trial::Confirmed => None,
+        Trial::Confirmed => None,
     }
 }

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use types::{Instant, NodeId, Revision};
 
 use super::cache::ConfigCache;
+use super::deadline::{Deadline, previous};
 use super::running;
 use super::running::Running;
 use crate::plan;
@@ -75,18 +76,32 @@ impl Reconciler {
     /// Applies every agreed change until the node stops.
     pub(crate) async fn run(mut self) {
         let mut agreed = self.control.watch();
+        let mut deadline = Deadline::resume(
+            &self.control.state(),
+            self.clock.unix_millis(),
+            self.clock.now(),
+        );
         loop {
             // Before the state: what is known of a later lineage is looked at again.
             let lineage = self.control.lineage().lineage;
             let has_caught_up = self.control.has_caught_up();
             let state = Arc::clone(&agreed.borrow_and_update());
-            self.follow(&state, lineage, has_caught_up).await;
+            let now = self.clock.now();
+            let ends_at = deadline
+                .follow(&state, now)
+                .filter(|_| previous(&state).is_some());
+            let is_overdue = ends_at.is_some_and(|at| at <= now);
+            self.follow(&state, lineage, has_caught_up, is_overdue)
+                .await;
             let joining = (!has_caught_up).then(|| self.clock.now() + JOINING);
             let refused = self.refused.as_ref().map(|refused| refused.until);
             let unapplied = self
                 .has_new_leases()
                 .then(|| self.clock.now() + RETRY_INTERVAL);
-            let again = joining.into_iter().chain(refused).chain(unapplied).min();
+            let again = [joining, refused, unapplied, ends_at.filter(|_| !is_overdue)]
+                .into_iter()
+                .flatten()
+                .min();
             // Cancel safe: all three only wait.
             let changed = tokio::select! {
                 changed = agreed.changed() => changed,
@@ -94,6 +109,15 @@ impl Reconciler {
                 () = self.clock.wait_until(again) => Ok(()),
             };
             if changed.is_err() {
+                // The deadline also applies after the control group has stopped.
+                if ends_at.is_some() {
+                    tokio::select! {
+                        () = self.shutdown.requested() => return,
+                        () = self.clock.wait_until(ends_at) => {}
+                    }
+                    self.refused = None;
+                    self.take_over(&state, has_caught_up, true).await;
+                }
                 return outlive("control", &mut self.shutdown).await;
             }
         }
@@ -104,13 +128,14 @@ impl Reconciler {
         state: &Arc<ControlState>,
         lineage: Option<ControlLineage>,
         has_caught_up: bool,
+        is_overdue: bool,
     ) {
         for role in self.roles.iter() {
             role.redundancy
                 .expect_peer(self.site.peer().map(|peer| peer.id));
         }
         self.roles.follow_epochs(state);
-        self.take_over(state, has_caught_up).await;
+        self.take_over(state, has_caught_up, is_overdue).await;
         self.apply_leases().await;
         let running = self.running.borrow().clone();
         let nodes = self.site.nodes();
@@ -135,8 +160,17 @@ impl Reconciler {
     }
 
     /// Puts in force what is agreed on, or remembers why not and when to try again.
-    async fn take_over(&mut self, state: &Arc<ControlState>, has_caught_up: bool) {
-        let is_replaced = self.running.borrow().is_replaced_by(state, has_caught_up);
+    async fn take_over(
+        &mut self,
+        state: &Arc<ControlState>,
+        has_caught_up: bool,
+        is_overdue: bool,
+    ) {
+        let is_replaced = if is_overdue {
+            self.running.borrow().must_revert(state, has_caught_up)
+        } else {
+            self.running.borrow().is_replaced_by(state, has_caught_up)
+        };
         if !is_replaced {
             self.refused = None;
             return;
@@ -149,7 +183,8 @@ impl Reconciler {
             return;
         }
         let (state, cache) = (Arc::clone(state), self.cache.clone());
-        let loading = tokio::task::spawn_blocking(move || running::check_cached(&state, &cache));
+        let loading =
+            tokio::task::spawn_blocking(move || running::load(&state, is_overdue, &cache));
         let outcome = match loading.await {
             Ok(Some(Ok(next))) => self.apply(next).await,
             Ok(Some(Err(error))) => Err(error.into()),
@@ -218,7 +253,7 @@ impl Reconciler {
             ) => return Err(error.into()),
         }
         share_reserve(&self.data_plane, &self.nodes, &self.site, &next);
-        tracing::info!(%revision, "configuration applied");
+        tracing::info!(%revision, unconfirmed = next.reverted.map(|it| it.0), "configuration applied");
         self.running.send_replace(next);
         Ok(())
     }

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use types::Revision;
 
 use super::cache::ConfigCache;
+use super::deadline::{Deadline, previous};
 use super::devices;
 use crate::process::site::Site;
 
@@ -46,6 +47,8 @@ pub(crate) struct Running {
     /// The survivor's foundation that it was agreed on in; `None` before there was one. Numbers are
     /// compared within one foundation only: two survivors count on from the same.
     pub(crate) foundation: Option<ControlLineage>,
+    /// The unconfirmed revision that this node has stopped applying, until the cluster commits its rollback.
+    pub(crate) reverted: Option<Revision>,
     /// The validated form of `record`.
     pub(crate) committed: Arc<Valid>,
     /// The leases of the DHCP clients.
@@ -93,17 +96,22 @@ pub(crate) enum ConfigurationError {
     Gone,
 }
 
-/// Loads the committed configuration; `None` without one.
-pub(crate) fn check(state: &ControlState) -> Option<Result<Running, ConfigurationError>> {
-    check_cached(state, &ConfigCache::default())
-}
-
-/// [`check`], which reuses the validation of the commit if `cache` has it.
+/// Loads the committed configuration; `None` without one. Reuses the validation of the commit if `cache` has it.
 pub(crate) fn check_cached(
     state: &ControlState,
     cache: &ConfigCache,
 ) -> Option<Result<Running, ConfigurationError>> {
-    let record = state.config()?;
+    load(state, false, cache)
+}
+
+/// Like [`check_cached`], but loads the previous configuration if the confirmation of the newest one `is_overdue`.
+pub(super) fn load(
+    state: &ControlState,
+    is_overdue: bool,
+    cache: &ConfigCache,
+) -> Option<Result<Running, ConfigurationError>> {
+    let fallback = previous(state).filter(|_| is_overdue);
+    let record = fallback.or(state.config())?;
     let origin = format!("committed configuration {}", record.revision);
     let loaded = match cache.get(&record.text) {
         Some(known) => Ok(Arc::clone(&known.valid)),
@@ -113,6 +121,7 @@ pub(crate) fn check_cached(
         revision: record.revision,
         record: Arc::new(record.clone()),
         foundation: foundation(state),
+        reverted: fallback.map(|_| state.revision()),
         committed: Arc::clone(&valid),
         leases: dhcp::Leases::new(),
         valid,
@@ -138,6 +147,13 @@ impl Running {
         } else {
             self.shares_foundation(state) && record.revision > self.revision
         }
+    }
+
+    /// Like [`Self::is_replaced_by`], for a `state` whose newest commit was not confirmed in time.
+    pub(super) fn must_revert(&self, state: &ControlState, has_caught_up: bool) -> bool {
+        let is_done = self.reverted.is_some() && previous(state) == Some(&*self.record);
+        !is_done
+            && (state.config() == Some(&*self.record) || self.is_replaced_by(state, has_caught_up))
     }
 
     /// Whether what runs is `revision` in the history of `state`, or something later in it.
@@ -215,7 +231,14 @@ async fn committed(
     replayed(control, clock).await;
     caught_up(control, clock).await;
     let state = Arc::clone(&agreed.borrow());
-    check(&state).unwrap_or(Err(ConfigurationError::Gone))
+    let now = clock.now();
+    let ends_at = Deadline::resume(&state, clock.unix_millis(), now).follow(&state, now);
+    load(
+        &state,
+        ends_at.is_some_and(|at| at <= now),
+        &ConfigCache::default(),
+    )
+    .unwrap_or(Err(ConfigurationError::Gone))
 }
 
 /// Waits until this node has applied what is on its disk. What it finds first is as old as its last snapshot:

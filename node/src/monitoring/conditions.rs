@@ -57,7 +57,7 @@ pub(super) fn all(ctx: &NodeView) -> Vec<Condition> {
         found.of_router(
             "unconfirmed-commit",
             &revision,
-            format!("revision {revision} is rolled back {until} unless it is confirmed"),
+            super::confirm::alarm_message(&ctx.running.borrow(), &revision, &until),
         );
     }
     found.all

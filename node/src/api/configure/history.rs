@@ -18,9 +18,11 @@ use crate::status::quorum::quorum_error;
 
 pub(crate) fn answer_config_history(ctx: &NodeView) -> ConfigHistoryReply {
     let agreed = ctx.cluster.control.state();
+    let reverted = ctx.running.borrow().reverted;
     let row = |record: &ConfigRecord| {
         let remark = agreed.remarks().about(record);
         let trial = remark.and_then(|it| it.trial).map(|trial| match trial {
+            Trial::Open { .. } if reverted == Some(record.revision) => ("lapsed", None),
             Trial::Open { until_unix_ms } if record.revision == agreed.revision() => {
                 ("open", Some(until_unix_ms))
             }

@@ -32,7 +32,9 @@ fn alone(founder: u8, commits: u64) -> ControlState {
 }
 
 fn runs(state: &ControlState) -> Running {
-    check(state).unwrap().unwrap()
+    check_cached(state, &ConfigCache::default())
+        .unwrap()
+        .unwrap()
 }
 
 #[test]
