@@ -2,5 +2,6 @@
 
 pub(crate) mod client;
 pub(crate) mod format;
+mod maintenance_clock;
 pub(crate) mod site;
 pub(crate) mod threads;

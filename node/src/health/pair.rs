@@ -161,8 +161,8 @@ impl HealthMonitor {
         let mut routers = running.valid.routers().iter();
         let mine = routers.find(|router| router.node(&self.site.node).is_some());
         let mode = mine.filter(|router| router.maintenance_mode);
-        let now = self.clock.unix_millis();
         let state = self.cluster.control.state();
+        let now = self.site.maintenance_clock.now(&state, self.clock);
         let members = self.site.nodes();
         let works = state.maintenances().at(now);
         let works = works.filter(|(node, _)| members.contains(node));

@@ -10,6 +10,8 @@ use raft::{Member, MemberKind, View};
 use tokio::sync::watch;
 use types::{Name, NodeId};
 
+use super::maintenance_clock::MaintenanceClock;
+
 /// This process in its router and cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Site {
@@ -19,6 +21,8 @@ pub(crate) struct Site {
     pub(crate) node: String,
     /// This node.
     pub(crate) id: NodeId,
+    /// Shared by all tasks, so that they agree on when maintenance ends.
+    pub(crate) maintenance_clock: MaintenanceClock,
     members: watch::Receiver<Arc<View>>,
 }
 
@@ -40,6 +44,7 @@ impl Site {
                 .map(|member| member.name.to_string())
                 .unwrap_or_default(),
             id: bootstrap.local,
+            maintenance_clock: MaintenanceClock::default(),
             members,
         }
     }

@@ -158,7 +158,7 @@ impl PlacementTask {
     /// Work on this node begins and ends by the cluster's word and this node's clock.
     fn is_worked_on(&self) -> bool {
         let state = self.control.state();
-        let now = self.clock.unix_millis();
+        let now = self.site.maintenance_clock.now(&state, self.clock);
         state.maintenances().of(self.site.id, now).is_some()
     }
 
@@ -229,8 +229,8 @@ impl PlacementTask {
         parting: Option<SwitchoverReason>,
         active_since: Option<Instant>,
     ) -> PlacementRequest {
-        let now = self.clock.unix_millis();
         let state = self.control.state();
+        let now = self.site.maintenance_clock.now(&state, self.clock);
         let peer = self.site.peer();
         if peer.is_some_and(|peer| state.maintenances().of(peer.id, now).is_some()) {
             return PlacementRequest::HereForNow;

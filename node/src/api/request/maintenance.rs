@@ -168,7 +168,7 @@ fn plan_switchovers(
 /// On the other node.
 pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiError> {
     let state = ctx.cluster.control.state();
-    let now = ctx.clock.unix_millis();
+    let now = ctx.site.maintenance_clock.now(&state, ctx.clock);
     let peer = ctx.site.peer();
     let work = peer.and_then(|peer| Some((state.maintenances().of(peer.id, now)?, peer.name)));
     let Some((work, name)) = work else {

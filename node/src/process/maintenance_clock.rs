@@ -1,0 +1,41 @@
+//! Times maintenance periods, which are stored as dates, on the monotonic clock.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use raft_state::{ControlState, Maintenances};
+use runtime::Clock;
+use types::Instant;
+
+use super::format::millis;
+
+/// Follows the wall clock until a period is in progress, and then ignores its steps until the records change.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MaintenanceClock(Arc<Mutex<Option<Anchor>>>);
+
+/// Both clocks at the moment when `records` were first seen in progress.
+#[derive(Debug)]
+struct Anchor {
+    records: Maintenances,
+    unix_ms: u64,
+    at: Instant,
+}
+
+impl MaintenanceClock {
+    /// The Unix time in milliseconds at which to evaluate the maintenance records of `state`.
+    pub(crate) fn now(&self, state: &ControlState, clock: Clock) -> u64 {
+        let (records, unix_ms, at) = (state.maintenances(), clock.unix_millis(), clock.now());
+        let mut anchor = self.0.lock();
+        if let Some(anchor) = anchor.as_ref().filter(|it| it.records == *records) {
+            return anchor
+                .unix_ms
+                .saturating_add(millis(at.saturating_since(anchor.at)));
+        }
+        *anchor = records.at(unix_ms).next().map(|_| Anchor {
+            records: records.clone(),
+            unix_ms,
+            at,
+        });
+        unix_ms
+    }
+}
