@@ -1,4 +1,4 @@
-"""websocket-api.md 14, C-65: one node runs an earlier version, the program at TANDEM_PREVIOUS."""
+"""websocket-api.md 14, C-65: one node runs the first release."""
 
 import time
 from asyncio import to_thread

@@ -20,6 +20,7 @@ pub mod show;
 pub mod sockets;
 pub mod svr;
 pub mod wait;
+pub mod wall_clock;
 
 pub use disk::Disk;
 pub use pair::{ALONE_ON_THE_LAN_MS, Files, Pair};

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
+use integration::release::contents;
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -16,7 +17,6 @@ use serde_json::Value;
 use types::ClusterVersion;
 
 use crate::TANDEM;
-use crate::golden::contents;
 use crate::support::{Load, USER};
 
 pub(crate) const CASES: &[Case] = &[case!(a_cluster_is_rebuilt_from_one_backup)];

@@ -1,14 +1,14 @@
-//! Data directories that the released binary has written: sled on node a, redb on node b, events and metrics.
+//! Data directories that the released binaries have written: sled on node a, redb on node b, events and metrics.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use anyhow::{Result, ensure};
-use integration::{Files, Pair, release, wait};
+use integration::release::{FIRST, Release, SECOND, contents};
+use integration::{Files, Pair, wait};
 use lab::cluster::Member;
-use lab::harness::{Case, case};
+use lab::harness::Case;
 use lab::sandbox::Sandbox;
 use lab::topology::{Arbiter, Side};
 use serde_json::Value;
@@ -20,9 +20,23 @@ use crate::support::USER;
 use crate::upgrade::{FINALIZE, cold_start};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(data_of_the_first_release_opens_and_is_upgraded),
-    case!(newly_recorded_data_of_the_release_opens).slow(),
+    Case::new("data_of_3e872bf7_opens", |it| {
+        open(it, FIRST, &FIRST.recorded(ARCHIVE))
+    }),
+    Case::new("data_of_dae33d6f_opens", |it| {
+        open(it, SECOND, &SECOND.recorded(ARCHIVE))
+    }),
+    Case::new("new_data_of_3e872bf7_opens", |it| {
+        record_and_open(it, FIRST)
+    })
+    .slow(),
+    Case::new("new_data_of_dae33d6f_opens", |it| {
+        record_and_open(it, SECOND)
+    })
+    .slow(),
 ];
+
+const ARCHIVE: &str = "data-*.tar.gz";
 
 const A: Member = Member::Node(Side::A);
 const B: Member = Member::Node(Side::B);
@@ -42,22 +56,15 @@ const RETENTION: &[&str] = &[
 /// Start, end, number of samples and sum of each point, by tier and series.
 type Metrics = BTreeMap<String, Vec<(u64, u64, u32, String)>>;
 
-fn data_of_the_first_release_opens_and_is_upgraded(sandbox: &Sandbox) -> Result<()> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integration/tests/released");
-    open(sandbox, &folder.join("data-3e872bf7.tar.gz"))
+fn record_and_open(sandbox: &Sandbox, release: Release) -> Result<()> {
+    let archive = release.output(ARCHIVE, sandbox.directory());
+    record(sandbox, release, &archive)?;
+    open(sandbox, release, &archive)
 }
 
-/// `TANDEM_GOLDEN_OUTPUT` names a file in which to keep the archive.
-fn newly_recorded_data_of_the_release_opens(sandbox: &Sandbox) -> Result<()> {
-    let archive = std::env::var_os("TANDEM_GOLDEN_OUTPUT")
-        .map_or_else(|| sandbox.directory().join("data.tar.gz"), PathBuf::from);
-    record(sandbox, &archive)?;
-    open(sandbox, &archive)
-}
-
-fn open(sandbox: &Sandbox, archive: &Path) -> Result<()> {
+fn open(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
     let mut pair = prepare(sandbox, TANDEM)?;
-    tar(&pair, "-xzf", archive, &["--no-same-owner"])?;
+    pair.unpack(archive)?;
     let (records, expected): (Vec<Value>, Metrics) =
         serde_json::from_slice(&fs::read(pair.directory().join("expected.json"))?)?;
     // A running node would expire the samples.
@@ -65,12 +72,14 @@ fn open(sandbox: &Sandbox, archive: &Path) -> Result<()> {
 
     pair.start(A)?;
     pair.active(Side::A)?;
-    pair.tell(Side::A, FINALIZE)?
-        .is(1, &["member b, which does not answer"])?;
+    if release.version < ClusterVersion::NEWEST {
+        pair.tell(Side::A, FINALIZE)?
+            .is(1, &["member b, which does not answer"])?;
+    }
     pair.start(B)?;
     pair.ready()?;
     pair.has_records(&records)?;
-    pair.has_cluster_version(ClusterVersion::V13)?;
+    pair.has_cluster_version(release.version)?;
     pair.tell(Side::B, FINALIZE)?
         .did("No upgrade is in progress")?;
     cold_start(&mut pair, Arbiter::Freeze, &records)?;
@@ -98,8 +107,8 @@ fn a_newer_store_is_left_untouched(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-fn record(sandbox: &Sandbox, archive: &Path) -> Result<()> {
-    let mut pair = prepare(sandbox, &release::program()?)?;
+fn record(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
+    let mut pair = prepare(sandbox, &release.program()?)?;
     pair.start(A)?;
     pair.start(B)?;
     pair.ready()?;
@@ -132,19 +141,7 @@ fn record(sandbox: &Sandbox, archive: &Path) -> Result<()> {
         pair.directory().join("expected.json"),
         serde_json::to_vec(&(records, metrics(&pair)))?,
     )?;
-    // The nodes must write running.conf again from their stores.
-    tar(
-        &pair,
-        "-czf",
-        archive,
-        &[
-            "--exclude=reserve",
-            "--exclude=running.conf",
-            "a/data",
-            "b/data",
-            "expected.json",
-        ],
-    )
+    pair.pack(archive, &["a/data", "b/data", "expected.json"])
 }
 
 fn prepare(sandbox: &Sandbox, program: &str) -> Result<Pair> {
@@ -182,29 +179,4 @@ fn metrics(pair: &Pair) -> Metrics {
         }
     }
     all
-}
-
-fn tar(pair: &Pair, mode: &str, archive: &Path, arguments: &[&str]) -> Result<()> {
-    let status = Command::new("tar")
-        .current_dir(pair.directory())
-        .arg(mode)
-        .arg(archive)
-        .args(arguments)
-        .status()?;
-    ensure!(status.success(), "tar: {status}");
-    Ok(())
-}
-
-/// All files below `folder`.
-pub(crate) fn contents(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
-    let mut files = BTreeMap::new();
-    for entry in folder.read_dir()? {
-        let path = entry?.path();
-        if path.is_dir() {
-            files.extend(contents(&path)?);
-        } else if path.is_file() {
-            files.insert(path.clone(), fs::read(path)?);
-        }
-    }
-    Ok(files)
 }

@@ -1,4 +1,4 @@
-//! The public interface of the first release. Items may be added, and none may disappear or change.
+//! The public interface of the releases. Items may be added, and none may disappear or change.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use config::schema::{self, Item};
+use integration::release::{contents, missing_lines};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use prost_reflect::{DescriptorPool, Kind};
 use serde_json::Value;
 
 use crate::TANDEM;
-use crate::golden::contents;
 
 pub(crate) const CASES: &[Case] = &[case!(every_released_item_still_exists)];
 
@@ -31,19 +31,13 @@ fn every_released_item_still_exists(_: &Sandbox) -> Result<()> {
             items.iter().flat_map(|it| [it, "\n"]).collect::<String>(),
         )?;
     }
-    let released =
-        std::fs::read_to_string(root.join("integration/tests/released/interface-3e872bf7.txt"))?;
-    let mut missing: Vec<_> = released.lines().filter(|it| !items.contains(*it)).collect();
+    let mut missing = missing_lines("interface-*.txt", &items)?;
     // The help text does not list hidden aliases, but the parser accepts them.
     missing.retain(|item| {
         item.strip_prefix("command ")
             .is_none_or(|line| help(&line.replace("VALUE", "1")).is_err())
     });
-    ensure!(
-        missing.is_empty(),
-        "removed or changed:\n{}",
-        missing.join("\n")
-    );
+    ensure!(missing.is_empty(), "removed or changed: {missing:#?}");
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod backup;
+mod command_line;
 mod conditions;
 mod configure;
 mod detection;
@@ -39,6 +40,7 @@ mod svr;
 mod switchover;
 mod timeline;
 mod tracking;
+mod unconfirmed;
 mod unwritable_disk;
 mod upgrade;
 mod vrrp_changes;
@@ -52,6 +54,7 @@ const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 const SUITES: &[Suite] = &[
     ("addresses", addresses::CASES),
     ("backup", backup::CASES),
+    ("command_line", command_line::CASES),
     ("conditions", conditions::CASES),
     ("configure", configure::CASES),
     ("detection", detection::CASES),
@@ -89,6 +92,7 @@ const SUITES: &[Suite] = &[
     ("switchover", switchover::CASES),
     ("tracking", tracking::CASES),
     ("unwritable_disk", unwritable_disk::CASES),
+    ("unconfirmed", unconfirmed::CASES),
     ("upgrade", upgrade::CASES),
     ("vrrp_changes", vrrp_changes::CASES),
 ];

@@ -1,10 +1,11 @@
-//! Rolling upgrades from the binary of the last release, under translated TCP and UDP traffic.
+//! Rolling upgrades from the binary of each release, under translated TCP and UDP traffic.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, release, wait};
+use integration::release::{FIRST, Release, SECOND};
+use integration::{Files, Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -19,14 +20,34 @@ use crate::support::{ECHO, Load, USER};
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected).slow(),
-    Case::new("with_a_witness", |it| rolling_upgrade(it, Arbiter::Witness))
-        .slow()
-        .exclusive(),
-    Case::new("without_a_witness", |it| {
-        rolling_upgrade(it, Arbiter::Freeze)
+    Case::new("from_3e872bf7_with_a_witness", |it| {
+        rolling_upgrade(it, FIRST, Arbiter::Witness)
     })
     .slow()
     .exclusive(),
+    Case::new("from_3e872bf7_without_a_witness", |it| {
+        rolling_upgrade(it, FIRST, Arbiter::Freeze)
+    })
+    .slow()
+    .exclusive(),
+    Case::new("from_dae33d6f_with_a_witness", |it| {
+        rolling_upgrade(it, SECOND, Arbiter::Witness)
+    })
+    .slow()
+    .exclusive(),
+    Case::new("from_dae33d6f_without_a_witness", |it| {
+        rolling_upgrade(it, SECOND, Arbiter::Freeze)
+    })
+    .slow()
+    .exclusive(),
+    Case::new("from_3e872bf7_with_certificates", |it| {
+        with_certificates(it, FIRST)
+    })
+    .slow(),
+    Case::new("from_dae33d6f_with_certificates", |it| {
+        with_certificates(it, SECOND)
+    })
+    .slow(),
     Case::new("node_a_is_killed_during_finalization", |it| {
         killed(it, Member::Node(Side::A))
     })
@@ -64,8 +85,8 @@ fn a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected(
         .did("is active")
 }
 
-fn rolling_upgrade(sandbox: &Sandbox, arbiter: Arbiter) -> Result<()> {
-    let (mut pair, first, mut load) = released_pair(sandbox, arbiter)?;
+fn rolling_upgrade(sandbox: &Sandbox, release: Release, arbiter: Arbiter) -> Result<()> {
+    let (mut pair, first, mut load) = released_pair(sandbox, release, arbiter)?;
     let second = first.other();
     let probe = UdpProbe::start(
         &pair.network.client,
@@ -74,20 +95,21 @@ fn rolling_upgrade(sandbox: &Sandbox, arbiter: Arbiter) -> Result<()> {
     )?;
     let samples = wait::until("metric samples", || Ok(Some(metric_samples(&pair, first)?)))?;
 
-    pair.tell(first, FINALIZE)?.is(1, &["older build"])?;
+    if release == FIRST {
+        pair.tell(first, FINALIZE)?.is(1, &["older build"])?;
+    }
     install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
-    pair.tell(second, FINALIZE)?
-        .is(1, &[&format!("upgrade member {}", first.name())])?;
+    finalization_awaits(&pair, second, release, Member::Node(first))?;
     switch_over(&mut pair, first, &mut load)?;
     pair.configure(second, &["tenant mixed-builds"])?;
-    refuses_new_settings(&pair, second)?;
+    commit_version_15_setting(&pair, second, release)?;
 
     // Roll back, onto the store that the new build has written.
     switch_over(&mut pair, second, &mut load)?;
     install(
         &mut pair,
         Member::Node(second),
-        &release::program()?,
+        &release.program()?,
         &mut load,
     )?;
     switch_over(&mut pair, first, &mut load)?;
@@ -97,11 +119,10 @@ fn rolling_upgrade(sandbox: &Sandbox, arbiter: Arbiter) -> Result<()> {
     switch_over(&mut pair, second, &mut load)?;
     install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
     if arbiter == Arbiter::Witness {
-        pair.tell(first, FINALIZE)?
-            .is(1, &["upgrade member witness"])?;
+        finalization_awaits(&pair, first, release, Member::Witness)?;
         install(&mut pair, Member::Witness, TANDEM, &mut load)?;
     }
-    pair.has_cluster_version(ClusterVersion::V13)?;
+    pair.has_cluster_version(release.version)?;
     pair.tell(first, FINALIZE)?
         .did("No upgrade is in progress")?;
     switch_over(&mut pair, first, &mut load)?;
@@ -121,9 +142,29 @@ fn rolling_upgrade(sandbox: &Sandbox, arbiter: Arbiter) -> Result<()> {
     Ok(())
 }
 
+/// Each node renews its certificate in a mixed pair, which then survives an upgrade and a rollback.
+fn with_certificates(sandbox: &Sandbox, release: Release) -> Result<()> {
+    let old = release.program()?;
+    let mut pair = Pair::founded(sandbox, &old)?;
+    pair.second_joins()?;
+    let mut load = Load::start(&pair, 5)?;
+    for (side, program) in [
+        (Side::B, TANDEM),
+        (Side::A, TANDEM),
+        (Side::B, old.as_str()),
+    ] {
+        install(&mut pair, Member::Node(side), program, &mut load)?;
+        for side in Side::BOTH {
+            pair.tell(side, &["cluster", "rotate"])?.is(0, &[])?;
+        }
+    }
+    settle(&mut pair, &mut load)?;
+    load.stop_unharmed()
+}
+
 /// Kills `victim` when the first member begins to store the new version.
 fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
-    let (mut pair, active, mut load) = released_pair(sandbox, Arbiter::Witness)?;
+    let (mut pair, active, mut load) = released_pair(sandbox, FIRST, Arbiter::Witness)?;
     let records = pair.stored_records(active)?;
     for member in Member::ALL {
         install(&mut pair, member, TANDEM, &mut load)?;
@@ -152,17 +193,33 @@ fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
     cold_start(&mut pair, Arbiter::Witness, &records)
 }
 
-fn refuses_new_settings(pair: &Pair, side: Side) -> Result<()> {
-    let text =
-        pair.with_tenant("new")? + "config authority router pair sessions max-sessions 5000\n";
-    pair.commit(side, &text)?
-        .is(1, &["needs cluster version 15"])
+/// Finalization names the member that still runs `release`, unless that release has the newest version.
+fn finalization_awaits(pair: &Pair, side: Side, release: Release, old: Member) -> Result<()> {
+    let printed = pair.tell(side, FINALIZE)?;
+    if release.version == ClusterVersion::NEWEST {
+        return printed.did("No upgrade is in progress");
+    }
+    printed.is(1, &[&format!("upgrade member {}", old.name())])
 }
 
-fn released_pair(sandbox: &Sandbox, arbiter: Arbiter) -> Result<(Pair, Side, Load)> {
+/// A mixed cluster accepts a setting only if `release` supports it.
+fn commit_version_15_setting(pair: &Pair, side: Side, release: Release) -> Result<()> {
+    let setting = "config authority router pair sessions max-sessions 5000";
+    let printed = pair.tell(side, &["shell", setting, "commit"])?;
+    if release.version < ClusterVersion::V15 {
+        return printed.is(1, &["needs cluster version 15"]);
+    }
+    printed.did("is committed")
+}
+
+fn released_pair(
+    sandbox: &Sandbox,
+    release: Release,
+    arbiter: Arbiter,
+) -> Result<(Pair, Side, Load)> {
     let (mut pair, active) = Pair::start_all(
         sandbox,
-        &release::program()?,
+        &release.program()?,
         Files {
             arbiter,
             ..Files::default()

@@ -7,6 +7,7 @@ mod doctor;
 mod flows_api;
 mod frr;
 mod gateway;
+mod golden;
 mod observe;
 mod onlookers;
 mod peers;
@@ -15,6 +16,7 @@ mod session_records;
 mod site;
 mod svr_encryption;
 mod svr_peers;
+mod wrong_date;
 
 use std::process::ExitCode;
 
@@ -66,6 +68,8 @@ const SUITES: &[Suite] = &[
     ("trunks", gateway::trunks::CASES),
     ("link_layer", gateway::link_layer::CASES),
     ("flows_api", flows_api::CASES),
+    ("golden", golden::CASES),
+    ("wrong_date", wrong_date::CASES),
     ("doctor", doctor::CASES),
     ("local_services", gateway::local_services::CASES),
     ("frr", frr::CASES),

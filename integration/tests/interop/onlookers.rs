@@ -154,7 +154,7 @@ fn start(sandbox: &Sandbox, script: &str, arbiter: Arbiter, lines: &[String]) ->
         return api::start_with(sandbox, &program(), arbiter, lines);
     }
     // The release can take part only in a cluster that is still at its version.
-    let mut pair = api::start_with(sandbox, &release::program()?, arbiter, lines)?;
+    let mut pair = api::start_with(sandbox, &release::FIRST.program()?, arbiter, lines)?;
     pair.use_program(&program());
     pair.terminate(Member::Node(Side::A))?;
     pair.start(Member::Node(Side::A))?;
@@ -178,14 +178,14 @@ fn follow(
         ("ready", _) => return Ok(pair.ready()?.name().to_owned()),
         ("pid", _) => return Ok(pair.process_id(member)?.to_string()),
         ("start", _) => pair.start(member)?,
-        ("start-adrift", _) => pair.start_by(member, adrift(&pair.home(member))?)?,
+        ("start-adrift", _) => pair.start_with_fake_clock(member)?,
         ("start-with-environment", _) => {
             let variables = std::fs::read_to_string(pair.home(member).join("environment"))?;
             let mut command = Command::new(program());
             command.envs(variables.lines().filter_map(|line| line.split_once('=')));
             pair.start_by(member, command)?;
         }
-        ("start-previous", _) => pair.start_by(member, Command::new(release::program()?))?,
+        ("start-previous", _) => pair.start_by(member, Command::new(release::FIRST.program()?))?,
         ("hasten", Member::Witness) => {
             *fast_clock = Some(FastClockServer::start(pair.host(member), pair.directory())?);
         }
@@ -209,25 +209,4 @@ fn follow(
         _ => bail!("no such order"),
     }
     Ok("done".to_owned())
-}
-
-/// The program with a wall clock that is off by what the file `faketime` in `home` says, from one second to the next.
-fn adrift(home: &Path) -> Result<Command> {
-    let library = format!(
-        "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
-        std::env::consts::ARCH
-    );
-    ensure!(
-        Path::new(&library).exists(),
-        "a package is missing: install it with: sudo apt-get install libfaketime"
-    );
-    let mut command = Command::new(program());
-    command
-        .env("LD_PRELOAD", library)
-        .env("FAKETIME_TIMESTAMP_FILE", home.join("faketime"))
-        .envs(
-            ["CACHE_DURATION", "DONT_FAKE_MONOTONIC", "DISABLE_SHM"]
-                .map(|it| (format!("FAKETIME_{it}"), "1")),
-        );
-    Ok(command)
 }
