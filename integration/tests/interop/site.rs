@@ -30,7 +30,8 @@ use scripted::{
     a_dead_provider_moves_no_role, a_dead_resolver_moves_no_role, a_dead_vlan_moves_the_role,
     a_dead_wan_port_moves_the_role, a_dead_wan_port_on_the_standby_prevents_a_switchover,
     a_missing_dnsmasq_moves_the_role, a_node_that_cannot_receive_gives_up_the_role,
-    a_short_schedule, saturated_cpus_move_no_role, the_wan_lease_outlasts_a_clock_step,
+    a_node_with_damaged_data_can_take_over_again, a_short_schedule, saturated_cpus_move_no_role,
+    the_provider_renumbers_during_a_failover, the_wan_lease_outlasts_a_clock_step,
     the_wan_lease_outlasts_an_ha_link_cut, the_wan_lease_runs_out,
 };
 
@@ -53,6 +54,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_wan_lease_outlasts_a_clock_step).slow(),
     case!(the_wan_lease_outlasts_an_ha_link_cut).slow(),
     case!(the_wan_lease_runs_out).slow(),
+    case!(a_node_with_damaged_data_can_take_over_again).slow(),
+    case!(the_provider_renumbers_during_a_failover).slow(),
     case!(a_short_schedule),
     case!(a_dead_wan_port_moves_the_role),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),

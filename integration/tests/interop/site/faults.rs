@@ -30,6 +30,9 @@ pub(super) enum NodeFault {
     BootWithoutHaAddress,
     /// The repair is another reboot.
     BootWithReadOnlyDisk,
+    /// The repair deletes the copy that the node has set aside.
+    BootWithDamagedStore,
+    BootWithDamagedLeases,
     DiskFull,
     ClockStep {
         hours: i32,
@@ -66,13 +69,20 @@ pub(super) enum ProviderFault {
     DhcpDown,
     /// The DHCP server is down for longer.
     LeaseRunsOut,
+    /// The DHCP server assigns another address, and the old one stops working.
+    Renumbers,
 }
 
 impl NodeFault {
     pub(super) fn cuts_power(self) -> bool {
         matches!(
             self,
-            Self::PowerCut | Self::Reboot | Self::BootWithoutHaAddress | Self::BootWithReadOnlyDisk
+            Self::PowerCut
+                | Self::Reboot
+                | Self::BootWithoutHaAddress
+                | Self::BootWithReadOnlyDisk
+                | Self::BootWithDamagedStore
+                | Self::BootWithDamagedLeases
         )
     }
 
@@ -83,6 +93,8 @@ impl NodeFault {
             }
             Self::BootWithoutHaAddress => link_names(layout, HA),
             Self::BootWithReadOnlyDisk | Self::DiskFull => vec!["storage", "disk", "read-only"],
+            Self::BootWithDamagedStore => vec!["store"],
+            Self::BootWithDamagedLeases => vec!["lease", "leases"],
             Self::ClockStep { .. } => vec!["clock", "clocks"],
             Self::DnsmasqKilled | Self::DnsmasqHung | Self::DnsmasqMissing => vec!["dnsmasq"],
             Self::Link(device, _) => link_names(layout, device),

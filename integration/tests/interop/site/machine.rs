@@ -189,6 +189,26 @@ impl Machine {
         }
     }
 
+    /// Overwrites a file of the data directory, or the files in one of its folders.
+    pub(super) fn damage(&self, name: &str) -> Result<()> {
+        let mut paths = vec![self.disk.path.join(name)];
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                for entry in path.read_dir()? {
+                    paths.push(entry?.path());
+                }
+            } else {
+                fs::write(&path, vec![0x5a; path.metadata()?.len().try_into()?])?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete_damaged_store(&self) -> Result<()> {
+        fs::remove_dir_all(self.disk.path.join("control.damaged"))
+            .context("cannot delete control.damaged")
+    }
+
     pub(super) fn check_running(&mut self) -> Result<()> {
         if let Some(process) = &mut self.process
             && let Some(status) = process.ended()?

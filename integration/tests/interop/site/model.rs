@@ -5,11 +5,11 @@ use lab::topology::Side;
 use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
 use super::layout::{HA, LAN, Lan, Layout, WAN};
 
-/// Something that a service depends on, besides a running node.
+/// Something that a service depends on, besides a running node. No service may depend on the disk, the clock or a quorum.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Need {
     Lan(Lan),
-    /// IPv4 to the Internet through this device.
+    /// IPv4 to the Internet through this device, with its usual public address.
     Uplink(&'static str),
     AnyUplink,
     Ipv6Uplink,
@@ -17,7 +17,6 @@ pub(super) enum Need {
     ProviderDhcp(&'static str),
     Resolver,
     Dnsmasq,
-    WritableDisk,
 }
 
 #[derive(Clone, Copy)]
@@ -68,7 +67,7 @@ impl Model<'_> {
     }
 
     fn meets(self, side: Side, need: Need) -> bool {
-        use ProviderFault::{Dead, DhcpDown, LeaseRunsOut, NoTransit};
+        use ProviderFault::{Dead, DhcpDown, LeaseRunsOut, NoTransit, Renumbers};
         let reaches = |device, obstacles: &[ProviderFault]| {
             self.has_link(side, device)
                 && !obstacles
@@ -82,20 +81,16 @@ impl Model<'_> {
                         .vlan
                         .is_none_or(|it| self.is_free_of(side, &[NodeFault::DeadVlan(it)]))
             }
-            Need::Uplink(device) => reaches(device, &[Dead, NoTransit, LeaseRunsOut]),
+            Need::Uplink(device) => reaches(device, &[Dead, NoTransit, LeaseRunsOut, Renumbers]),
             Need::AnyUplink => self
                 .layout
                 .uplinks()
                 .iter()
-                .any(|it| self.meets(side, Need::Uplink(it.device))),
+                .any(|it| reaches(it.device, &[Dead, NoTransit, LeaseRunsOut])),
             Need::Ipv6Uplink => reaches(WAN, &[Dead]),
             Need::ProviderDhcp(device) => reaches(device, &[Dead, DhcpDown, LeaseRunsOut]),
             Need::Resolver => !self.faults.contains(&Fault::ResolverDown),
             Need::Dnsmasq => self.is_free_of(side, &[NodeFault::DnsmasqMissing]),
-            Need::WritableDisk => self.is_free_of(
-                side,
-                &[NodeFault::DiskFull, NodeFault::BootWithReadOnlyDisk],
-            ),
         }
     }
 

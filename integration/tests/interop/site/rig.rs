@@ -83,6 +83,11 @@ impl Rig {
         if let Fault::Node(side, fault) = fault {
             if fault.cuts_power() {
                 self.cut_power(side)?;
+            }
+            if fault == NodeFault::BootWithDamagedStore {
+                self.node(side)?.damage("control")?;
+            } else if fault == NodeFault::BootWithDamagedLeases {
+                self.node(side)?.damage("dhcp.leases")?;
             } else if fault == NodeFault::DnsmasqKilled {
                 self.signal_dnsmasq(side, Signal::SIGKILL)?;
             } else if fault == NodeFault::DnsmasqHung {
@@ -97,6 +102,8 @@ impl Rig {
         self.faults.retain(|it| *it != fault);
         if let Fault::Node(side, NodeFault::BootWithReadOnlyDisk) = fault {
             self.cut_power(side)?;
+        } else if let Fault::Node(side, NodeFault::BootWithDamagedStore) = fault {
+            self.node(side)?.delete_damaged_store()?;
         }
         self.apply()
     }
@@ -213,7 +220,9 @@ impl Rig {
             faults,
         } = self;
         for provider in &mut topology.providers {
-            let has = |fault| faults.contains(&Fault::Provider(provider.uplink.device, fault));
+            let device = provider.uplink.device;
+            let has = |fault| faults.contains(&Fault::Provider(device, fault));
+            provider.assign(if has(ProviderFault::Renumbers) { 3 } else { 1 })?;
             let is_down = has(ProviderFault::DhcpDown) || has(ProviderFault::LeaseRunsOut);
             provider
                 .dhcp

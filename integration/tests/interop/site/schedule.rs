@@ -16,6 +16,12 @@ const YEAR_HOURS: i32 = 365 * 24;
 /// The third step passes the renewal time of certificates, and the fourth their expiry.
 const CLOCK_STEPS_HOURS: [i32; 5] = [1, -1, YEAR_HOURS * 3 / 4, 11 * YEAR_HOURS, -50 * YEAR_HOURS];
 
+/// These are never paired, because the model does not know when the node has copied the data from its peer.
+pub(super) const DATA_LOSS: [NodeFault; 2] = [
+    NodeFault::BootWithDamagedStore,
+    NodeFault::BootWithDamagedLeases,
+];
+
 pub(super) struct Schedule {
     pub(super) site: Site,
     pub(super) rounds: Vec<Round>,
@@ -165,6 +171,7 @@ impl Random {
             1 => vec![Fault::Node(side.other(), NodeFault::PowerCut), fault],
             2 => vec![fault, self.fault(site, side)?],
             3 | 4 => vec![fault, self.fault(site, side.other())?],
+            5 if self.one_in(2) => vec![Fault::Node(side, self.pick(&DATA_LOSS)?)],
             _ => vec![fault],
         };
         faults.dedup();

@@ -12,7 +12,7 @@ use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
 use super::layout::{HA, LAN, Layout, Site, WAN};
 use super::properties::LIMIT;
 use super::run::Run;
-use super::schedule::{ACTIVE, Round, STANDBY};
+use super::schedule::{ACTIVE, DATA_LOSS, Round, STANDBY};
 use super::services::UDP_FLOW;
 use super::timeline::{note, since};
 use super::{status, variable};
@@ -139,6 +139,27 @@ pub(super) fn the_wan_lease_runs_out(sandbox: &Sandbox) -> Result<()> {
         run.hold(BEYOND_THE_LEASE)?;
         run.repair(fault)?;
         run.recover().map(drop)
+    })
+}
+
+pub(super) fn the_provider_renumbers_during_a_failover(sandbox: &Sandbox) -> Result<()> {
+    Run::perform(sandbox, Site::new(Layout::Setup), |run| {
+        let active = run.await_protected()?;
+        run.inject(Fault::Provider(WAN, ProviderFault::Renumbers))?;
+        run.inject(Fault::Node(active, NodeFault::PowerCut))?;
+        run.await_services()
+    })
+}
+
+pub(super) fn a_node_with_damaged_data_can_take_over_again(sandbox: &Sandbox) -> Result<()> {
+    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
+        DATA_LOSS.into_iter().try_for_each(|fault| {
+            run.round(&Round {
+                faults: vec![Fault::Node(ACTIVE, fault)],
+                kill: Some(NodeFault::PowerCut),
+                ..Round::default()
+            })
+        })
     })
 }
 

@@ -5,6 +5,7 @@
 //!           witness ── ha0 ───┴─ b ─┴── wan1 ── provider ──┘
 //! ```
 
+use std::net::Ipv4Addr;
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -54,6 +55,7 @@ pub(super) struct Provider {
     pub(super) host: Host,
     pub(super) dhcp: Dnsmasq,
     pub(super) lease_file: PathBuf,
+    public: Ipv4Addr,
 }
 
 impl Topology {
@@ -186,19 +188,38 @@ impl Provider {
             run(internet, "ip route add 2001:db8::/40 via 2001:db8:999::2")?;
         }
         let lease_file = directory.join(format!("{}.leases", uplink.name));
-        // Two minutes is dnsmasq's shortest lease. Option 58 asks for a renewal every 10 s.
-        let options = format!(
-            "--port=0 --no-ping --dhcp-authoritative --dhcp-range={public},{public},2m --dhcp-option=6,{FAR} \
-             --dhcp-option=58,10 --dhcp-leasefile={}",
-            lease_file.display()
-        );
         Ok(Self {
             uplink,
             host,
-            dhcp: Dnsmasq::new(options, lease_file.with_extension("out")),
+            dhcp: Dnsmasq::new(
+                dhcp_options(public, &lease_file),
+                lease_file.with_extension("out"),
+            ),
             lease_file,
+            public,
         })
     }
+
+    /// Leases the address with this host number. A change stops the DHCP server and the traffic to the old address.
+    pub(super) fn assign(&mut self, number: u8) -> Result<()> {
+        let new = self.uplink.address(number);
+        let old = std::mem::replace(&mut self.public, new);
+        if old != new {
+            run(&self.host, &format!("ip route replace blackhole {old}"))?;
+            run(&self.host, &format!("ip route replace {new} dev {DEVICE}"))?;
+            self.dhcp = Dnsmasq::new(dhcp_options(new, &self.lease_file), self.dhcp.log.clone());
+        }
+        Ok(())
+    }
+}
+
+/// Two minutes is dnsmasq's shortest lease. Option 58 asks for a renewal every 10 s.
+fn dhcp_options(public: Ipv4Addr, lease_file: &Path) -> String {
+    format!(
+        "--port=0 --no-ping --dhcp-authoritative --dhcp-range={public},{public},2m --dhcp-option=6,{FAR} \
+         --dhcp-option=58,10 --dhcp-leasefile={}",
+        lease_file.display()
+    )
 }
 
 /// A provider's DHCP server, or the upstream resolver.
