@@ -9,7 +9,7 @@ use super::machine::tandem;
 /// The resolver and server beyond all providers.
 pub(super) const FAR: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 1);
 pub(super) const FAR6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x999, 0, 0, 0, 0, 1);
-/// A node's devices have the names of the bridges that they connect to.
+/// The devices of a node.
 pub(super) const HA: &str = "ha0";
 pub(super) const LAN: &str = "lan0";
 /// The preferred uplink, and the only one with IPv6.

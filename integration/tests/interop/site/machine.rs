@@ -21,7 +21,7 @@ use types::MacAddr;
 use super::clients::tcp;
 use super::faults::{LinkFault, NodeFault};
 use super::layout::{HA, Site};
-use super::topology::{Topology, plug, port};
+use super::topology::{Topology, bridge, plug, port};
 use crate::gateway::run;
 
 /// The port of the host service.
@@ -256,7 +256,8 @@ impl Machine {
             }
             if !devices.contains(&device) {
                 let mac = MacAddr([2, 0, 0, 0, number(self.member), index]);
-                plug(switch, host, device, device, Some(mac))?;
+                let bridge = bridge(self.site.layout, host.name(), device);
+                plug(switch, host, device, &bridge, Some(mac))?;
                 devices.push(device);
                 if self.site.allows_xdp {
                     switch.host().receive_in_batches(&port)?;

@@ -173,7 +173,7 @@ fn fails_over_after_a_lease_time(sandbox: &Sandbox, site: Site, fault: NodeFault
     })
 }
 
-/// Gives the active node each fault in turn, and prints the outage.
+/// Gives the active node each fault in turn. Prints the outage of a dead WAN port.
 fn moves_the_role(sandbox: &Sandbox, site: Site, faults: &[NodeFault]) -> Result<()> {
     Run::perform(sandbox, site, |run| {
         for fault in faults {
@@ -188,7 +188,9 @@ fn moves_the_role(sandbox: &Sandbox, site: Site, faults: &[NodeFault]) -> Result
             })?;
             run.await_services()?;
             let outage = run.services.named(UDP_FLOW)?.record.lock().longest_gap;
-            note(format!("OUTAGE of the UDP flow: {outage:.2?}"));
+            if fault == Fault::Node(active, DEAD_WAN) {
+                note(format!("OUTAGE of the UDP flow: {outage:.2?}"));
+            }
             await_report(run, fault)?;
             run.repair(fault)?;
             ensure!(run.recover()? != active, "the role moved back");

@@ -18,6 +18,7 @@ use lab::Trunk;
 use lab::host::{Change, Host, Unknown, VethEnd};
 use lab::link::Switch;
 use lab::process::Process;
+use lab::topology::Side;
 use types::MacAddr;
 
 use super::layout::{FAR, FAR6, LAN, Lan, Layout, Uplink, WAN};
@@ -37,7 +38,7 @@ pub(super) struct Topology {
     pub(super) providers: Vec<Provider>,
     pub(super) internet: Host,
     pub(super) resolver: Dnsmasq,
-    _trunk: Trunk,
+    _trunks: Vec<Trunk>,
 }
 
 pub(super) struct LanHosts {
@@ -65,14 +66,14 @@ impl Topology {
             switch.bridge(bridge)?;
         }
         let vlans: Vec<_> = layout.lans().iter().filter_map(|it| it.vlan).collect();
-        let trunk = Trunk::new(&switch, LAN, &vlans)?;
+        let trunks = build_trunks(&switch, &vlans)?;
         let internet = new_host(&switch, "inet", BACKBONE)?;
         run(&internet, &format!("ip address add {FAR}/24 dev {DEVICE}"))?;
         run(&internet, &format!("ip address add {FAR6}/64 dev {DEVICE}"))?;
         let lans = layout
             .lans()
             .into_iter()
-            .map(|lan| LanHosts::build(&switch, &trunk, lan));
+            .map(|lan| LanHosts::build(&switch, trunks.first(), lan));
         let providers = layout
             .uplinks()
             .into_iter()
@@ -90,7 +91,7 @@ impl Topology {
             ),
             switch,
             internet,
-            _trunk: trunk,
+            _trunks: trunks,
         })
     }
 
@@ -130,10 +131,10 @@ impl Topology {
 }
 
 impl LanHosts {
-    fn build(switch: &Switch, trunk: &Trunk, lan: Lan) -> Result<Self> {
-        let bridge = lan
-            .vlan
-            .map_or(LAN.to_owned(), |it| trunk.access_bridge(it));
+    fn build(switch: &Switch, trunk: Option<&Trunk>, lan: Lan) -> Result<Self> {
+        let bridge = trunk
+            .zip(lan.vlan)
+            .map_or(LAN.to_owned(), |(trunk, vlan)| trunk.access_bridge(vlan));
         let host = |kind| new_host(switch, &format!("{kind}{}", lan.vlan.unwrap_or(0)), &bridge);
         let desk = host("desk")?;
         desk.set(&format!("ipv6.conf.{DEVICE}.accept_ra"), "1")?;
@@ -251,6 +252,49 @@ impl Dnsmasq {
             self.process = Some(Process::start(host, "dnsmasq", command, &self.log)?);
         }
         Ok(())
+    }
+}
+
+/// Gives each node a trunk of its own, and joins the two VLAN by VLAN.
+///
+/// The switch then learns addresses per VLAN. A single Linux bridge has one table, so an announcement on one VLAN would move all.
+fn build_trunks(switch: &Switch, vlans: &[u16]) -> Result<Vec<Trunk>> {
+    if vlans.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ip_link = |words: String| run(switch.host(), &format!("ip link {words}"));
+    for vlan in vlans {
+        ip_link(format!(
+            "add name join-a{vlan} type veth peer name join-b{vlan}"
+        ))?;
+    }
+    let mut trunks = Vec::new();
+    for node in Side::BOTH.map(Side::name) {
+        let bridge = trunk_bridge(node);
+        switch.bridge(&bridge)?;
+        ip_link(format!("set {bridge} type bridge ageing_time 0"))?;
+        let trunk = Trunk::new(switch, &bridge, vlans)?;
+        for vlan in vlans {
+            ip_link(format!(
+                "set join-{node}{vlan} master {} up",
+                trunk.access_bridge(*vlan)
+            ))?;
+        }
+        trunks.push(trunk);
+    }
+    Ok(trunks)
+}
+
+fn trunk_bridge(node: &str) -> String {
+    format!("trunk-{node}")
+}
+
+/// The bridge of a member's device.
+pub(super) fn bridge(layout: Layout, member: &str, device: &str) -> String {
+    if device == LAN && layout.lans().iter().any(|it| it.vlan.is_some()) {
+        trunk_bridge(member)
+    } else {
+        device.to_owned()
     }
 }
 

@@ -71,16 +71,19 @@ impl Dhclient {
 
     /// Gets a lease as a new host each time, and releases it so that the pool lasts.
     pub(crate) fn new_leases(self, lan_number: u8, resident: Self) -> Client {
-        let mut count = 0_u16;
-        Client::new(Duration::from_secs(3), move || {
-            let [high, low] = count.to_be_bytes();
-            self.host.apply(&[Change::Mac(
-                DEVICE,
-                MacAddr([2, 1, 0, lan_number, high, low]),
-            )])?;
-            fs::write(self.home.join("leases"), "")?;
-            fs::write(self.home.join("acks"), "")?;
-            let process = self.spawn("-d")?;
+        let (mut count, mut process) = (0_u16, None);
+        Client::new(Duration::from_secs(2), move || {
+            // After a failed attempt the same dhclient keeps asking.
+            if process.is_none() {
+                let [high, low] = count.to_be_bytes();
+                self.host.apply(&[Change::Mac(
+                    DEVICE,
+                    MacAddr([2, 1, 0, lan_number, high, low]),
+                )])?;
+                fs::write(self.home.join("leases"), "")?;
+                fs::write(self.home.join("acks"), "")?;
+                process = Some(self.spawn("-d")?);
+            }
             let address = self.await_ack(0)?;
             ensure!(
                 resident.acks()?.lines().all(|it| it != address),
@@ -90,7 +93,7 @@ impl Dhclient {
             wait::until_true("dhclient's lease file", || {
                 Ok(fs::read_to_string(self.home.join("leases"))?.contains('}'))
             })?;
-            drop(process);
+            process = None;
             self.spawn("-r")?.wait()?;
             Ok(())
         })
