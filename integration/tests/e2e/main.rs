@@ -19,6 +19,7 @@ mod freeze;
 mod garbage;
 mod golden;
 mod groups;
+mod health;
 mod icmp_errors;
 mod interface;
 mod invalid_requests;
@@ -72,6 +73,7 @@ const SUITES: &[Suite] = &[
     ("garbage", garbage::CASES),
     ("golden", golden::CASES),
     ("groups", groups::CASES),
+    ("health", health::CASES),
     ("icmp_errors", icmp_errors::CASES),
     ("interface", interface::CASES),
     ("links", links::CASES),
