@@ -166,9 +166,10 @@ impl<S: KvStore> Writer<S> {
         if !self.unsynced || !self.queue.is_empty() || self.broken.is_some() {
             return;
         }
-        // On a full disk the sync could fail, which would close the engine.
+        // On a full disk the sync could fail, which would close the engine. The limit is that of log entries, so that
+        // a restarted node knows each entry to be committed that it has applied.
         let room = self.store.headroom();
-        if room.is_ok_and(|room| room.free <= room.needed.saturating_mul(2)) {
+        if room.is_ok_and(|room| room.free < room.needed) {
             return;
         }
         self.unsynced = false;

@@ -28,6 +28,9 @@ struct DiskState {
     full: bool,
     broken: bool,
     writes: u32,
+    syncs: u32,
+    /// Of the 50 bytes that are free unless the disk is full.
+    used: u64,
     rebuilds: u32,
     /// The next rebuild makes room.
     gives_back: bool,
@@ -57,6 +60,7 @@ impl<S: KvStore> KvStore for Exposed<S> {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
+        self.weather.lock().syncs += 1;
         self.store.sync()
     }
 
@@ -73,7 +77,8 @@ impl<S: KvStore> KvStore for Exposed<S> {
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
-        let free = if self.weather.lock().full { 3 } else { 50 };
+        let disk = self.weather.lock();
+        let free = if disk.full { 3 } else { 50 - disk.used };
         Ok(Headroom {
             free,
             total: 100,
@@ -296,4 +301,14 @@ async fn a_store_is_looked_at_for_waste_when_entries_went_and_nothing_happens_an
     assert_eq!(rebuilds(), 2);
     tokio::time::sleep(Duration::from_hours(1)).await;
     assert_eq!(rebuilds(), 2, "nothing has been removed since");
+}
+
+/// The commit index is such a write.
+#[tokio::test(start_paused = true)]
+async fn an_unawaited_write_is_synced_on_a_nearly_full_disk() {
+    let rig = Rig::on(MemoryStore::default());
+    rig.weather.lock().used = 44;
+    rig.journal.note(vec![put(0)]).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    assert_eq!(rig.weather.lock().syncs, 1);
 }
