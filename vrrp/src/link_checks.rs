@@ -25,8 +25,10 @@ const TRIAL_PENALTY: u16 = 254;
 pub struct LinkCheckPlan {
     /// The networks to check, by Linux device.
     pub devices: BTreeMap<String, BTreeMap<Giid, NetworkPlan>>,
-    /// The hosts in the peer's recent status message, for when no hello arrives on any link.
+    /// The hosts that answer the peer, from its recent status message, for when no hello arrives on any link.
     pub peer_reaches: Option<Vec<(Giid, IpAddr)>>,
+    /// The hosts that do not answer the peer, from the same message.
+    pub peer_unanswered: Vec<(Giid, IpAddr)>,
 }
 
 /// One shared network-interface.
@@ -45,8 +47,10 @@ pub struct NetworkPlan {
 pub struct LinkCheckStatus {
     /// The state of each checked network-interface.
     pub networks: BTreeMap<Giid, Connectivity>,
-    /// The hosts that this node reports to its peer.
+    /// The answering hosts that this node reports to its peer.
     pub reached: Vec<(Giid, IpAddr)>,
+    /// The silent hosts that it reports.
+    pub unanswered: Vec<(Giid, IpAddr)>,
 }
 
 impl LinkCheckStatus {
@@ -116,7 +120,16 @@ impl LinkChecks {
         if let Some(reply) = check.and_then(|it| it.hello(hello.interface, src, hello.hears_peer)) {
             self.send(member, reply);
         }
+        self.suggest(&hello.unanswered);
         self.peer_reaches = hello.reached;
+    }
+
+    fn suggest(&mut self, hosts: &[(Giid, IpAddr)]) {
+        for check in self.devices.values_mut() {
+            for &(interface, host) in hosts {
+                check.suggest(interface, host);
+            }
+        }
     }
 
     /// Reads the hosts' replies, and sends the next hellos and probes.
@@ -128,6 +141,7 @@ impl LinkChecks {
         now: Instant,
     ) {
         self.next_at = now + TICK;
+        self.suggest(&Arc::clone(&self.plan).peer_unanswered);
         for member in members {
             if let Some((check, port)) = self
                 .devices
@@ -171,6 +185,7 @@ impl LinkChecks {
         self.status = Arc::new(LinkCheckStatus {
             networks: devices().flat_map(DeviceCheck::states).collect(),
             reached: devices().flat_map(DeviceCheck::reached).collect(),
+            unanswered: devices().flat_map(DeviceCheck::unanswered).collect(),
         });
         let working = devices()
             .filter(|it| !it.is_dead())
@@ -203,6 +218,7 @@ impl LinkChecks {
                     interface,
                     hears_peer,
                     reached: self.status.reached.clone(),
+                    unanswered: self.status.unanswered.clone(),
                 };
                 self.codec.write(dst, mac, &hello)
             }

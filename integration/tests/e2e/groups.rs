@@ -216,8 +216,8 @@ fn a_group_is_not_given_to_a_node_that_is_cut_off_from_it(sandbox: &Sandbox) -> 
             Ok(pair.show(Side::B, view)?.to_string().contains(words))
         })
     };
-    says("ha", "advertisements do not arrive on wan0")?;
-    says("ha explain", "may not reach the network on wan0")?;
+    says("ha", "interface wan (wan0) has a carrier")?;
+    says("ha explain", "traffic on wan stops until it is repaired")?;
     pair.network.cut_ha(Side::B)?;
     says("redundancy-groups", "cannot take over this group")?;
     let history = pair.show(Side::B, "redundancy-groups")?.to_string();

@@ -65,6 +65,11 @@ fn a_dead_port_moves_the_role_without_an_ha_link(sandbox: &Sandbox) -> Result<()
 
 fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = under_load(sandbox, files(Arbiter::Freeze))?;
+    // The tracked gateway must not count as dead while the active node uses its peer's link.
+    pair.configure(
+        active,
+        &["router pair redundancy-group pair track 203.0.113.10 weight 60"],
+    )?;
     let (network, standby) = (&pair.network, active.other());
     let dead = [
         (standby, &network.node(standby).lan, "lan"),

@@ -116,3 +116,12 @@ pub(crate) const USER: &[&str] = &[
     "access-management api-key reader scope config-read",
     "access-management api-key reader key-hash sha256:36b25be79ab228d4616570f70a8298442d5a6b0b8a018d5324989f475ac43887",
 ];
+
+/// An edit of the members' files, for cases that test another way to find a dead port.
+pub(crate) fn without_link_checks(name: &str, text: &str) -> String {
+    if name == "node.toml" {
+        format!("unchecked-devices = [\"lan0\", \"wan0\"]\n{text}")
+    } else {
+        text.to_owned()
+    }
+}

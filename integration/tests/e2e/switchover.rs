@@ -16,7 +16,7 @@ use lab::traffic::{UdpProbe, unix_nanos};
 use serde_json::Value;
 
 use crate::TANDEM;
-use crate::support::{ECHO, Load};
+use crate::support::{ECHO, Load, without_link_checks};
 
 pub(crate) const CASES: &[Case] = &[
     case!(packets_pass_while_the_role_moves_on_request).exclusive(),
@@ -30,6 +30,7 @@ pub(crate) const CASES: &[Case] = &[
         .slow(),
     case!(a_drill_that_costs_packets_is_aborted_and_alarmed),
     case!(a_drill_without_traffic_fails_where_the_other_node_is_not_heard).slow(),
+    case!(a_drill_fails_if_a_link_check_returns_the_role).slow(),
     case!(maintenance_keeps_the_role_away_but_not_from_the_last_node).exclusive(),
     case!(a_role_is_forced_upon_a_node_without_a_link).slow(),
 ];
@@ -198,6 +199,7 @@ fn spoil_drill(pair: &Pair, active: Side) -> Result<String> {
 fn a_drill_that_costs_packets_is_aborted_and_alarmed(sandbox: &Sandbox) -> Result<()> {
     // Advertisements are missed after five intervals: the loss is known before.
     let files = Files {
+        edit: &without_link_checks,
         advertisement_ms: 1_000,
         ..Files::default()
     };
@@ -215,9 +217,22 @@ fn a_drill_that_costs_packets_is_aborted_and_alarmed(sandbox: &Sandbox) -> Resul
 fn a_drill_without_traffic_fails_where_the_other_node_is_not_heard(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &without_link_checks,
+            ..Files::default()
+        },
+    )?;
     let finding = spoil_drill(&pair, active)?;
     ensure!(finding.contains("did not arrive on wan"), "{finding}");
+    pair.active(active).map(drop)
+}
+
+fn a_drill_fails_if_a_link_check_returns_the_role(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    println!("{}", spoil_drill(&pair, active)?);
     pair.active(active).map(drop)
 }
 

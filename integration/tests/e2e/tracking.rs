@@ -21,7 +21,7 @@ use serde_json::Value;
 use web_server::WebServer;
 
 use crate::TANDEM;
-use crate::support::Load;
+use crate::support::{Load, without_link_checks};
 
 pub(crate) const CASES: &[Case] = &[
     case!(the_role_leaves_a_link_that_leads_nowhere),
@@ -44,9 +44,13 @@ const NOBODY: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 77);
 /// The BFD interval of the neighbour. Three intervals outlast a scheduling delay on a shared machine.
 const BFD_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A pair that learns while it runs that it should reach the server, by both families.
+/// A pair that learns while it runs that it should reach the server, by both families. Only tracking finds its dead ports.
 fn tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let files = Files {
+        edit: &without_link_checks,
+        ..Files::default()
+    };
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let group = "config authority router pair redundancy-group pair";
     let text = format!(
         "{}{group} track {SERVER} weight 60\n{group} track {SERVER_V6} weight 60\n",

@@ -82,6 +82,8 @@ pub struct Measurements {
     pub links: Vec<LinkFault>,
     /// A host that answers, for each interface on which hellos do not pass.
     pub reached: Vec<(Giid, IpAddr)>,
+    /// Hosts that do not answer, for the other node to try.
+    pub unanswered: Vec<(Giid, IpAddr)>,
 }
 
 /// The priority penalty for `faults`. One essential service outweighs all auxiliary ones.

@@ -41,6 +41,10 @@ impl HealthMonitor {
                 .iter()
                 .flat_map(|it| self.link_faults(it))
                 .collect(),
+            unanswered: statuses
+                .iter()
+                .flat_map(|it| it.link_checks.unanswered.clone())
+                .collect(),
             reached: statuses
                 .iter()
                 .flat_map(|it| it.link_checks.reached.clone())

@@ -42,7 +42,7 @@ pub(crate) struct LinkCheckInputs {
 impl LinkCheckInputs {
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         let (mut devices, mut refreshed_at) = (self.devices(), self.clock.now());
-        let (mut peer_reaches, mut received_at) = (None, None);
+        let (mut measured, mut received_at) = (None, None);
         loop {
             let (now, statuses) = (self.clock.now(), self.roles.statuses());
             let mut states = statuses
@@ -62,7 +62,7 @@ impl LinkCheckInputs {
                 .peer()
                 .and_then(|it| status_message::news(&self.state, it.id, received_at))
             {
-                peer_reaches = report.facts.traffic.measured.map(|it| it.reached);
+                measured = report.facts.traffic.measured;
                 received_at = Some(at);
             }
             let is_fresh =
@@ -71,12 +71,12 @@ impl LinkCheckInputs {
                 let mut devices = devices.clone();
                 devices.retain(|name, _| status.members.iter().any(|it| it.device == *name));
                 // Heartbeats show that the peer runs even if its status messages are late.
-                let peer_reaches = peer_reaches.as_ref().filter(|_| status.peer.is_some());
-                let peer_reaches =
-                    peer_reaches.map(|hosts| if is_fresh { hosts.clone() } else { Vec::new() });
+                let peer = measured.as_ref().filter(|_| status.peer.is_some());
+                let fresh = |hosts: &[_]| if is_fresh { hosts.to_vec() } else { Vec::new() };
                 role.redundancy.check_links(LinkCheckPlan {
                     devices,
-                    peer_reaches,
+                    peer_reaches: peer.map(|it| fresh(&it.reached)),
+                    peer_unanswered: peer.map(|it| fresh(&it.unanswered)).unwrap_or_default(),
                 });
             }
             // Cancel safe: both only wait.

@@ -139,10 +139,17 @@ impl PlacementTask {
         }
     }
 
-    /// Whether the other node misses advertisements on a network of this group; `None` while it says nothing.
+    /// Whether the other node is isolated or misses advertisements on a network of this group; `None` while it says nothing.
     fn is_deaf_there(&self) -> Option<bool> {
         let pair = self.verdict.borrow().pair.clone()?;
         let told = pair.peer.as_ref()?.report.as_ref()?;
+        let group = pair.groups.iter().find(|it| it.name == self.role.name);
+        if told
+            .isolated()
+            .any(|fault| group.is_some_and(|it| it.interfaces.contains(&fault.link)))
+        {
+            return Some(true);
+        }
         let running = self.running.borrow();
         let (router, here) =
             plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;

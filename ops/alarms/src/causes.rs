@@ -13,6 +13,7 @@ const CAUSES: &[(&str, &[&str])] = &[
     ("metrics-dropped", &["storage", "clocks"]),
     ("interface-down", &["devices"]),
     ("interfaces", &["devices", "interface-down", "interface-disabled"]),
+    ("neighbors", &["interfaces"]),
     ("service-path-down", &["dhcp-no-lease", "gateway-down"]),
     ("next-hop", &["dhcp-no-lease", "gateway-down", "interfaces", "service-path-down"]),
     ("dns-no-resolver", &["next-hop"]),

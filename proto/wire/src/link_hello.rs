@@ -1,12 +1,13 @@
 //! Link hellos, which the two nodes exchange on every shared network-interface.
 //!
 //! ```text
-//! liveness header with VRID 0 │ length 2 │ node 1 │ flags 1 │ interface 2 │ count 1 │ count × (interface 2, address 16) │ HMAC 16
+//! liveness header with VRID 0 │ length 2 │ node 1 │ flags 1 │ interface 2 │ reached │ unanswered │ HMAC 16
+//! each list: count 1 │ count × (interface 2, address 16)
 //! ```
 //!
 //! The header's boot field identifies the cluster and the redundancy group. No virtual router has VRID 0, so a node that
 //! knows only [liveness probes](crate::liveness) discards a hello without counting a drop. Readers ignore bytes between
-//! the list and the HMAC.
+//! the lists and the HMAC.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -15,8 +16,8 @@ use types::{Giid, MacAddr, NodeId};
 use crate::auth::{Authenticator, PairKey};
 use crate::liveness::{self, Message};
 
-/// The most hosts in one hello.
-pub const MAX_REACHED: usize = 48;
+/// The most hosts in one list.
+pub const MAX_HOSTS: usize = 32;
 /// The Ethernet and liveness headers.
 const HEADER_LEN: usize = 32;
 const MIN_FRAME_LEN: usize = 60;
@@ -32,6 +33,8 @@ pub struct Hello {
     pub hears_peer: bool,
     /// A host that answers the sender, for each interface on which hellos do not pass.
     pub reached: Vec<(Giid, IpAddr)>,
+    /// Hosts that do not answer the sender, for the other node to try.
+    pub unanswered: Vec<(Giid, IpAddr)>,
 }
 
 /// Signs and verifies the hellos of one redundancy group.
@@ -54,19 +57,12 @@ impl Codec {
         }
     }
 
-    /// Returns the frame for `hello`, with the first [`MAX_REACHED`] hosts.
+    /// Returns the frame for `hello`, with the first [`MAX_HOSTS`] hosts of each list.
     pub fn write(&self, dst: MacAddr, src: MacAddr, hello: &Hello) -> Vec<u8> {
-        let reached = hello.reached.iter().take(MAX_REACHED);
         let mut body = vec![hello.node.0, hello.hears_peer.into()];
         body.extend(hello.interface.0.to_be_bytes());
-        body.push(u8::try_from(reached.len()).unwrap_or(0));
-        for (interface, host) in reached {
-            body.extend(interface.0.to_be_bytes());
-            body.extend(match host {
-                IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
-                IpAddr::V6(ip) => ip.octets(),
-            });
-        }
+        write_hosts(&mut body, &hello.reached);
+        write_hosts(&mut body, &hello.unanswered);
         let mut frame = Vec::new();
         liveness::write(&mut frame, dst, src, self.header());
         frame.truncate(HEADER_LEN);
@@ -85,25 +81,41 @@ impl Codec {
         let signed_len = HEADER_LEN + length.len() + body.len() + crate::auth::TAG_LEN;
         // Without a key, the frame may end after the body.
         self.0.open(frame.get(..signed_len).unwrap_or(frame)).ok()?;
-        let (&[node, flags, high, low, count], list) = body.split_first_chunk()?;
-        let entries = list.as_chunks::<18>().0.get(..count.into())?;
-        let reached = entries
-            .iter()
-            .take(MAX_REACHED)
-            .map(|&[high, low, ip @ ..]| {
-                (
-                    Giid(u16::from_be_bytes([high, low])),
-                    Ipv6Addr::from(ip).to_canonical(),
-                )
-            });
+        let (&[node, flags, high, low], mut lists) = body.split_first_chunk()?;
         let hello = Hello {
             node: NodeId(node),
             interface: Giid(u16::from_be_bytes([high, low])),
             hears_peer: flags & 1 != 0,
-            reached: reached.collect(),
+            reached: read_hosts(&mut lists)?,
+            unanswered: read_hosts(&mut lists)?,
         };
         Some((src, hello))
     }
+}
+
+fn write_hosts(out: &mut Vec<u8>, hosts: &[(Giid, IpAddr)]) {
+    let hosts = hosts.iter().take(MAX_HOSTS);
+    out.push(u8::try_from(hosts.len()).unwrap_or(0));
+    for (interface, host) in hosts {
+        out.extend(interface.0.to_be_bytes());
+        out.extend(match host {
+            IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
+            IpAddr::V6(ip) => ip.octets(),
+        });
+    }
+}
+
+fn read_hosts(bytes: &mut &[u8]) -> Option<Vec<(Giid, IpAddr)>> {
+    const ENTRY_LEN: usize = 18;
+    let count = usize::from(*bytes.split_off_first()?);
+    let (entries, _) = bytes.split_off(..count * ENTRY_LEN)?.as_chunks();
+    let host = |&[high, low, ip @ ..]: &[u8; ENTRY_LEN]| {
+        (
+            Giid(u16::from_be_bytes([high, low])),
+            Ipv6Addr::from(ip).to_canonical(),
+        )
+    };
+    Some(entries.iter().take(MAX_HOSTS).map(host).collect())
 }
 
 #[cfg(test)]
@@ -119,12 +131,13 @@ mod tests {
         let host = any::<(u16, IpAddr)>().prop_map(|(id, ip)| (Giid(id), ip.to_canonical()));
         (
             any::<(u8, u16, bool)>(),
-            prop::collection::vec(host, 0..=MAX_REACHED),
+            prop::collection::vec(host, 0..=MAX_HOSTS),
         )
             .prop_map(|((node, interface, hears_peer), reached)| Hello {
                 node: NodeId(node),
                 interface: Giid(interface),
                 hears_peer,
+                unanswered: reached.iter().rev().step_by(3).copied().collect(),
                 reached,
             })
     }
@@ -145,7 +158,7 @@ mod tests {
         fn a_changed_or_truncated_hello_is_refused(hello in hellos(), at: prop::sample::Index) {
             let codec = Codec::new("site", "pair", Some([7; 32]).into());
             let mut frame = codec.write(MacAddr::BROADCAST, SRC, &hello);
-            let at = at.index(55 + 18 * hello.reached.len());
+            let at = at.index(56 + 18 * (hello.reached.len() + hello.unanswered.len()));
             prop_assert_eq!(codec.parse(&frame[..at]), None);
             frame[at] ^= 0x10;
             prop_assert_eq!(codec.parse(&frame), None);

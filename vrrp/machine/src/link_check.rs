@@ -25,6 +25,8 @@ const MAX_PERIOD: u32 = 10;
 const MISSED: u32 = 3;
 /// The networks of one device on which an answering host is kept under observation.
 const MAX_OBSERVED: usize = 4;
+/// The silent hosts of one device that are reported to the peer at a time.
+const MAX_UNANSWERED: usize = 16;
 /// Ticks before an active node lets its peer try a device that cannot be tested, and before the peer returns the role.
 const TRIAL_AFTER: u32 = 25;
 const TRIAL_LENGTH: u32 = 150;
@@ -177,6 +179,22 @@ impl DeviceCheck {
         self.networks
             .iter()
             .filter_map(|(id, it)| Some((*id, it.answering_host()?)))
+    }
+
+    /// Some of the hosts that this node probes in vain. A peer that has just started may know none.
+    pub fn unanswered(&self) -> impl Iterator<Item = (Giid, IpAddr)> {
+        let hosts = self
+            .networks
+            .iter()
+            .flat_map(|(id, it)| it.unanswered().map(|host| (*id, host)));
+        hosts.take(MAX_UNANSWERED)
+    }
+
+    /// Adds one of the peer's [`DeviceCheck::unanswered`] hosts to those that this node probes.
+    pub fn suggest(&mut self, interface: Giid, host: IpAddr) {
+        if let Some(network) = self.networks.get_mut(&interface) {
+            network.suggest(host);
+        }
     }
 
     /// Whether the peer's hellos arrive on any VLAN.

@@ -98,7 +98,7 @@ impl NodeFacts {
     }
 
     /// The links with a network that only the other node reaches.
-    pub(crate) fn isolated(&self) -> impl Iterator<Item = &LinkFault> {
+    pub fn isolated(&self) -> impl Iterator<Item = &LinkFault> {
         self.link_faults()
             .filter(|it| it.kind == LinkFaultKind::Isolated)
     }

@@ -20,6 +20,10 @@ const COMMIT_GRACE: u32 = 25;
 /// The time without hellos before that is reported.
 const REPORT_AFTER: u32 = 8;
 
+/// The silent hosts that are reported at a time, and the most that are kept from the reports of the peer.
+const REPORTED_HOSTS: usize = 4;
+const MAX_SUGGESTED: usize = 32;
+
 /// What this node has measured on a shared network.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Connectivity {
@@ -71,6 +75,8 @@ struct Probing {
     answer: Option<(IpAddr, u32)>,
     /// The host that answers the peer, and the probes that it has not answered here.
     peer_host: Option<(IpAddr, u32)>,
+    /// Hosts that only the peer knows.
+    suggested: Vec<IpAddr>,
     is_isolated: bool,
 }
 
@@ -106,7 +112,9 @@ impl Network {
         };
         match &mut probing.peer_host {
             Some((reported, misses)) if *reported == host => *misses = 0,
-            _ if self.preferred == Some(host) || self.hosts.contains(&host) => {}
+            _ if self.preferred == Some(host)
+                || self.hosts.contains(&host)
+                || probing.suggested.contains(&host) => {}
             Some(_) | None => return,
         }
         (probing.answer, probing.unanswered) = (Some((host, 0)), 0);
@@ -219,7 +227,33 @@ impl Network {
             .iter()
             .copied()
             .filter(|it| Some(*it) != self.preferred);
-        self.preferred.into_iter().chain(others)
+        let suggested = self.probing.iter().flat_map(|it| &it.suggested).copied();
+        self.preferred.into_iter().chain(others).chain(suggested)
+    }
+
+    /// The next hosts to be probed, while none answers.
+    pub(super) fn unanswered(&self) -> impl Iterator<Item = IpAddr> {
+        let probing = self
+            .probing
+            .as_ref()
+            .filter(|it| self.has_carrier && it.answer.is_none() && !it.is_isolated);
+        let next = probing.and_then(|it| it.unanswered.checked_rem(self.hosts.len()));
+        let count = next.map_or(0, |_| self.hosts.len().min(REPORTED_HOSTS));
+        self.hosts
+            .iter()
+            .copied()
+            .cycle()
+            .skip(next.unwrap_or(0))
+            .take(count)
+    }
+
+    pub(super) fn suggest(&mut self, host: IpAddr) {
+        if self.candidates().all(|it| it != host)
+            && let Some(probing) = &mut self.probing
+            && probing.suggested.len() < MAX_SUGGESTED
+        {
+            probing.suggested.push(host);
+        }
     }
 
     fn knows_hosts(&self) -> bool {

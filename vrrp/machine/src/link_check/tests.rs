@@ -41,6 +41,9 @@ impl Pair {
     fn run(&mut self, ticks: u32, passes: Passes<'_>) -> [Connectivity; 2] {
         for node in (0..ticks).flat_map(|_| [0, 1]) {
             let reached: Vec<_> = self.nodes[1 - node].reached().collect();
+            for (interface, host) in self.nodes[1 - node].unanswered().collect::<Vec<_>>() {
+                self.nodes[node].suggest(interface, host);
+            }
             let frames = self.nodes[node].tick(Observed {
                 has_carrier: true,
                 is_active: node == self.active,
@@ -164,4 +167,12 @@ fn each_node_tries_a_device_without_known_hosts_once() {
     assert_eq!(pair.active, 1);
     pair.run(3_000, &|_, _, _| false);
     assert_eq!((pair.active, pair.trials), (0, 2));
+}
+
+#[test]
+fn a_standby_that_knows_no_host_probes_those_of_its_peer() {
+    let mut pair = Pair::new(1, &[]);
+    let hosts = [10, 11, 12, 13, 14, 15, 2].map(|it| IpAddr::from([198, 18, 0, it]));
+    pair.nodes[0].configure([(Giid(0), &hosts[..])].into_iter(), false);
+    assert_eq!(pair.run(20, &|_, _, to| to != 0), [Isolated, Hosts]);
 }
