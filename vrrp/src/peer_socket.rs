@@ -1,6 +1,6 @@
 //! The two sockets of an HA link: one for heartbeats, one for pings of the other end.
 //!
-//! An HA link may come up long after the node: neither needs its addresses to be there when it is opened.
+//! An HA link may come up long after the node: neither needs its device or addresses when it is opened.
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,8 +32,12 @@ impl PeerSocket {
         let socket = Socket::new(Domain::for_address(local), socket_type, Some(protocol))?;
         socket.set_nonblocking(true)?;
         socket.set_priority(PRIORITY_CONTROL)?;
-        if let Some(device) = device {
-            socket.bind_device(Some(device.as_bytes()))?;
+        // A missing device is bound before the socket connects.
+        if let Some(device) = device
+            && let Err(error) = socket.bind_device(Some(device.as_bytes()))
+            && error.raw_os_error() != Some(libc::ENODEV)
+        {
+            return Err(error);
         }
         Ok(socket)
     }
@@ -51,6 +55,9 @@ impl PeerSocket {
 
     fn try_to_send(&mut self, packet: &[u8]) -> io::Result<()> {
         if !self.connected {
+            if let Some(device) = &self.device {
+                self.socket.bind_device(Some(device.as_bytes()))?;
+            }
             if let Some(local) = &self.unbound {
                 self.socket.bind(local)?;
             }

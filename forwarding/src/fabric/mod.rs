@@ -103,6 +103,8 @@ pub(crate) struct PeerChannel {
 }
 
 pub(crate) struct Link {
+    /// The device did not exist when the socket was opened, and has not been bound since.
+    awaits_device: AtomicBool,
     pub(crate) socket: UdpSocket,
     pub(crate) remote: SocketAddr,
     /// The device that datagrams must use.
@@ -190,9 +192,15 @@ impl Link {
         let local = next(plan.local)?;
         let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_nonblocking(true)?;
-        if let Some(device) = &plan.device {
-            socket.bind_device(Some(device.as_bytes()))?;
-        }
+        let awaits_device = match plan
+            .device
+            .as_ref()
+            .map(|it| socket.bind_device(Some(it.as_bytes())))
+        {
+            None | Some(Ok(())) => false,
+            Some(Err(error)) if error.raw_os_error() == Some(libc::ENODEV) => true,
+            Some(Err(error)) => return Err(error),
+        };
         match local {
             SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
             SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
@@ -202,6 +210,7 @@ impl Link {
         let _as_far_as_allowed = socket.set_send_buffer_size(BUFFER);
         socket.bind(&local.into())?;
         Ok(Self {
+            awaits_device: AtomicBool::new(awaits_device),
             socket: socket.into(),
             remote: next(plan.remote)?,
             device: plan.device.clone(),
@@ -211,6 +220,13 @@ impl Link {
 
     /// Whether it has left.
     fn send(&self, datagram: &[u8]) -> bool {
+        if self.awaits_device.load(Ordering::Relaxed) {
+            let device = self.device.as_deref().map(str::as_bytes);
+            if SockRef::from(&self.socket).bind_device(device).is_err() {
+                return false;
+            }
+            self.awaits_device.store(false, Ordering::Relaxed);
+        }
         let sent = self.socket.send_to(datagram, self.remote);
         if let (Err(error), Some(device)) = (&sent, &self.device)
             && error.kind() != io::ErrorKind::WouldBlock

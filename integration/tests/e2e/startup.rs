@@ -18,7 +18,7 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(members_start_without_their_ha_addresses),
+    case!(members_start_without_their_ha_devices),
     case!(a_restart_waits_for_the_killed_process),
 ];
 
@@ -37,14 +37,13 @@ fn add_ha_devices(pair: &Pair) -> Result<()> {
     Ok(())
 }
 
-fn members_start_without_their_ha_addresses(sandbox: &Sandbox) -> Result<()> {
+fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
     let mut pair = api::start(sandbox, TANDEM, &[])?;
     for member in Member::ALL {
         pair.kill(member)?;
     }
     pair.host(A).apply(&["ha0", "ha1"].map(Change::Delete))?;
     pair.host(Member::Witness).apply(&[Change::Delete("ha0")])?;
-    add_ha_devices(&pair)?;
 
     pair.start(A)?;
     pair.start(Member::Witness)?;
@@ -54,6 +53,7 @@ fn members_start_without_their_ha_addresses(sandbox: &Sandbox) -> Result<()> {
     let load = Load::start(&pair, 5)?;
     pair.alarmed(Side::A, "api-unavailable")?;
 
+    add_ha_devices(&pair)?;
     for (member, device, address) in [
         (A, "ha0", net(Side::A.ha0(), 24)),
         (A, "ha1", net(Side::A.ha1(), 30)),

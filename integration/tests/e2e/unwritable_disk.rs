@@ -187,7 +187,7 @@ fn a_read_only_node_serves_its_apis_and_keeps_its_store(sandbox: &Sandbox) -> Re
     for is_first in [true, false] {
         pair.start(B)?;
         wait::until("the node to name the fault", || {
-            let ha = show::show(&proto::socket_path::fallback(&socket), "ha")?;
+            let ha = show::show(&socket, "ha")?;
             ensure!(ha.to_string().contains(READ_ONLY), "{ha}");
             Ok(Some(()))
         })?;

@@ -12,7 +12,6 @@ use proto::ops::diagnostics_client::DiagnosticsClient;
 use proto::ops::flows_client::FlowsClient;
 use proto::ops::management_client::ManagementClient;
 use proto::ops::operator_client::OperatorClient;
-use tokio::net::UnixStream;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 use tonic::{Response, Status};
@@ -63,7 +62,7 @@ impl<'a> Client<'a> {
     /// Connects to the node at `socket`, which has `node` answer if that is the other one.
     pub(crate) async fn connect(socket: &'a Path, node: Option<&str>) -> Result<Self, Failure> {
         let connecting = |cause| Failure::connecting(socket, cause);
-        let stream = within(socket, UnixStream::connect(socket))
+        let stream = within(socket, proto::socket_path::connect(socket))
             .await?
             .map_err(connecting)?;
         // The stream is made out here, where the kernel's reason for refusing is still to be seen;
