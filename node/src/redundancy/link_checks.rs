@@ -23,8 +23,9 @@ const IDLE_REFRESH: Duration = Duration::from_secs(5);
 const PROBING_REFRESH: Duration = Duration::from_millis(500);
 /// The peer sends its status once a second.
 const REPORT_LIFETIME: Duration = Duration::from_millis(2_500);
-/// The most neighbours that are probed on one network, beside its gateways.
+/// The most neighbours that are probed on one network, beside its gateways, and the time for one pass over them.
 const MAX_HOSTS: usize = 32;
+const SAMPLE_SECONDS: u64 = 4;
 
 type Devices = BTreeMap<String, BTreeMap<Giid, NetworkPlan>>;
 
@@ -111,11 +112,17 @@ impl LinkCheckInputs {
                 neighbors.entry(host.interface).or_default().push(host.ip);
             }
         }
+        let round = usize::try_from((self.clock.now() - Instant::START).as_secs() / SAMPLE_SECONDS)
+            .unwrap_or(0);
         let networks = |device: &DeviceInterface| {
             let plan = |it: &NetworkInterface| {
                 (
                     it.giid,
-                    network(it, neighbors.get(&it.giid).map_or(&[], Vec::as_slice)),
+                    network(
+                        it,
+                        neighbors.get(&it.giid).map_or(&[], Vec::as_slice),
+                        round,
+                    ),
                 )
             };
             (
@@ -133,15 +140,15 @@ impl LinkCheckInputs {
     }
 }
 
-fn network(interface: &NetworkInterface, neighbors: &[IpAddr]) -> NetworkPlan {
+/// Each `round` takes another sample of the neighbours, because most of them may have left.
+fn network(interface: &NetworkInterface, neighbors: &[IpAddr], round: usize) -> NetworkPlan {
     let gateways: Vec<_> = interface
         .addresses
         .iter()
         .filter_map(|it| it.gateway)
         .collect();
-    let sample = neighbors
-        .iter()
-        .step_by(neighbors.len().div_ceil(MAX_HOSTS).max(1));
+    let step = neighbors.len().div_ceil(MAX_HOSTS).max(1);
+    let sample = neighbors.iter().skip(round % step).step_by(step);
     NetworkPlan {
         vlan: interface.vlan,
         source: plan::virtual_routers::source_v4(interface).unwrap_or(Ipv4Addr::UNSPECIFIED),

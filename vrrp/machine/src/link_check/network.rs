@@ -17,6 +17,8 @@ const ISOLATED_AFTER: u32 = 2;
 const PARTITIONED_AFTER: u32 = 6;
 /// For the peer to apply the commit that added a network.
 const COMMIT_GRACE: u32 = 25;
+/// The unanswered probes after which a search for a live host slows down.
+const FAST_PROBES: usize = 600;
 /// The time without hellos before that is reported.
 const REPORT_AFTER: u32 = 8;
 
@@ -179,7 +181,10 @@ impl Network {
     pub(super) fn probe_priority(&self, may_search: bool) -> Option<(u8, u32)> {
         let probing = self.probing.as_ref().filter(|_| self.has_carrier)?;
         let is_due = probing.since_probe >= SLOW_PERIOD;
-        let is_first_pass = probing.unanswered < self.candidates().count();
+        let known = self.candidates().count();
+        // The slow rate would take too long for more than a few hosts.
+        let is_searching = probing.unanswered < known
+            || (known > REPORTED_HOSTS && probing.unanswered < FAST_PROBES && !probing.is_isolated);
         let urgency = match probing.peer_host {
             // Finish one network's test first: that suffices for a dead trunk.
             Some((_, misses @ ..ISOLATED_AFTER)) if probing.answer.is_none() => {
@@ -188,7 +193,7 @@ impl Network {
             Some(_) if is_due => 1,
             _ if self.answering_host().is_some() && is_due => 1,
             _ if probing.answer.is_some() && probing.unanswered == 0 => return None,
-            _ if may_search && (is_first_pass || is_due && self.knows_hosts()) => 0,
+            _ if may_search && (is_searching || is_due && known > 0) => 0,
             Some(_) | None => return None,
         };
         Some((urgency, probing.since_probe))
@@ -201,21 +206,19 @@ impl Network {
             return Vec::new();
         };
         let is_refresh = probing.answer.is_some() && probing.unanswered == 0;
-        let count = if is_refresh || probing.peer_host.is_some() {
-            1
-        } else {
-            2
-        };
+        // Each round includes the host that is most likely to answer.
+        let mut hosts = Vec::from_iter(probing.peer_host.map(|it| it.0).or(self.preferred));
+        let count = if is_refresh { 1 } else { 2 - hosts.len() };
         let next = probing
             .unanswered
             .checked_rem(candidates.len())
             .unwrap_or(0);
-        let mut hosts: Vec<_> = candidates.into_iter().skip(next).take(count).collect();
-        probing.unanswered += hosts.len();
+        let others = candidates.into_iter().skip(next).take(count);
+        probing.unanswered += others.len();
+        hosts.extend(others);
         probing.since_probe = 0;
-        if let Some((host, misses)) = &mut probing.peer_host {
+        if let Some((_, misses)) = &mut probing.peer_host {
             *misses = misses.saturating_add(1);
-            hosts.push(*host);
         }
         hosts.dedup();
         hosts
@@ -248,6 +251,10 @@ impl Network {
     }
 
     pub(super) fn suggest(&mut self, host: IpAddr) {
+        if let Some(probing) = &mut self.probing {
+            // No host answers the peer either, so the fault is now shared.
+            probing.is_isolated &= probing.peer_host.is_some();
+        }
         if self.candidates().all(|it| it != host)
             && let Some(probing) = &mut self.probing
             && probing.suggested.len() < MAX_SUGGESTED

@@ -176,3 +176,14 @@ fn a_standby_that_knows_no_host_probes_those_of_its_peer() {
     pair.nodes[0].configure([(Giid(0), &hosts[..])].into_iter(), false);
     assert_eq!(pair.run(20, &|_, _, to| to != 0), [Isolated, Hosts]);
 }
+
+#[test]
+fn of_two_dead_ports_the_first_repaired_one_is_used() {
+    let hosts: Vec<_> = (10..40).chain([2]).collect();
+    for delay in 40..120 {
+        let mut pair = Pair::new(1, &hosts);
+        assert_eq!(pair.run(25, &|_, from, _| from != 0), [Isolated, Hosts]);
+        assert_eq!(pair.run(delay, &|_, from, _| from > 1), [Silent; 2]);
+        assert_eq!(pair.run(8, &|_, from, _| from != 1), [Hosts, Isolated]);
+    }
+}
