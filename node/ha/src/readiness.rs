@@ -207,7 +207,7 @@ impl fmt::Display for Reason {
                  ('tandem show cluster')",
             ),
             Self::NoRoom { why } => {
-                write!(f, "{why}; free disk space and the node resumes automatically")
+                write!(f, "{why}; the node resumes automatically once it can write")
             }
             Self::InterfaceDown { interface } => write!(f, "interface {interface} is down"),
             Self::TablesDiffer { agreed, programmed } => {

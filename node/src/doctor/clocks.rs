@@ -15,7 +15,7 @@ pub(super) async fn check(check: &mut Check<'_>) {
     match output("timedatectl", &["show", "--property=NTPSynchronized", "--value"]).await.as_deref() {
         Some("yes") => check.otherwise_ok("the system clock is synchronized"),
         Some(_) => check.warn(
-            "the system clock is not synchronized; certificates and leases depend on it",
+            "the system clock is not synchronized; certificates and event times depend on it",
             "run 'timedatectl set-ntp true' or install chrony, and check that a time server is reachable",
         ),
         None => check.skip("cannot query the synchronization with timedatectl"),

@@ -4,6 +4,7 @@
 #[rustfmt::skip]
 const CAUSES: &[(&str, &[&str])] = &[
     ("quorum", &["peer", "groups", "storage"]),
+    ("configuration", &["unconfirmed-commit"]),
     ("groups", &["storage"]),
     ("replication", &["quorum", "peer"]),
     ("drift", &["quorum", "peer"]),

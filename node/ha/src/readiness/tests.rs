@@ -117,7 +117,7 @@ fn a_store_without_room_makes_a_standby_not_ready_and_says_what_to_do() {
     let reasons: Vec<_> = verdict.reasons.iter().map(ToString::to_string).collect();
     assert_eq!(
         reasons,
-        ["no room for the store; free disk space and the node resumes automatically"]
+        ["no room for the store; the node resumes automatically once it can write"]
     );
     facts.active = Some(Epoch(0x101));
     let verdict = assess(&facts);

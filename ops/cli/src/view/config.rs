@@ -25,7 +25,7 @@ impl View for ConfigReply {
         if self.committed_revision > self.revision {
             let _infallible = writeln!(
                 lines,
-                "Configuration {} is committed but not yet applied on this node: check the node's log",
+                "Configuration {} is committed but not yet applied on this node: see 'tandem show alarms' and the node's log",
                 self.committed_revision
             );
         }
