@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use session::table::{Installed, Repair, Repaired};
+use session::table::{Installed, Repair, Repaired, Slot};
 use types::{Digest, DropReason, GroupId, SessionChange};
 
 use crate::shard::Shard;
@@ -76,9 +76,6 @@ impl Shard {
             let repaired = self.state.table.repair(repair, now, &mut self.state.gone);
             counts.count(repaired);
             self.state.evict_offloaded(out);
-            if let Repaired::Added(slot) | Repaired::Replaced(slot) = repaired {
-                self.state.offload_replicated(&self.env, slot, out);
-            }
             self.env.shared.release(&mut self.state.gone, now);
             let added = match repaired {
                 Repaired::Added(slot) => self.state.table.get(slot),
@@ -91,6 +88,9 @@ impl Shard {
             };
             if let Some(session) = added {
                 NatBatch::new(&self.env.shared, now).reserve(&session.translation());
+            }
+            if let Repaired::Added(slot) | Repaired::Replaced(slot) = repaired {
+                self.revalidate_and_offload(slot, out);
             }
         }
         self.count_sessions();
@@ -106,6 +106,7 @@ impl Shard {
         let now = self.env.now;
         let (collisions, moves_in) = (self.state.table.collisions(), self.state.table.moves_in());
         let mut nat = NatBatch::new(&self.env.shared, now);
+        let (forwards, mut unchecked) = (self.env.parts.forwards(), Vec::new());
         let mut ahead = changes.chunks(PREFETCHED);
         for (number, change) in changes.iter().enumerate() {
             if number % PREFETCHED == 0 {
@@ -117,7 +118,11 @@ impl Shard {
             // Before anything is taught: a new session may have the keys of one that has ended.
             self.state.evict_offloaded(out);
             if let Installed::Added(slot) | Installed::Updated(slot) = installed {
-                self.state.offload_replicated(&self.env, slot, out);
+                if forwards {
+                    unchecked.push(slot);
+                } else {
+                    self.state.offload_replicated(&self.env, slot, out);
+                }
             }
             let added = match installed {
                 Installed::Added(slot) => self.state.table.get(slot),
@@ -134,6 +139,9 @@ impl Shard {
             }
         }
         drop(nat);
+        for slot in unchecked {
+            self.revalidate_and_offload(slot, out);
+        }
         let collisions = self.state.table.collisions() - collisions;
         self.env.counters.collisions.add(collisions);
         self.env
@@ -146,6 +154,13 @@ impl Shard {
             .add(self.state.table.moves_in() - moves_in);
         self.env.counters.installed.add(changes.len() as u64);
         self.count_sessions();
+    }
+
+    /// A record that arrives after the takeover may predate the running policy, and no scan would check it.
+    fn revalidate_and_offload(&mut self, slot: Slot, out: &mut impl Outbox) {
+        self.pipeline(out).modify(slot);
+        self.state.evict_offloaded(out);
+        self.state.offload_replicated(&self.env, slot, out);
     }
 
     /// Offers up to 1024 local changes to the cluster. A batch that `offer` refuses is offered again unchanged;

@@ -327,3 +327,22 @@ fn a_standby_learns_the_new_way_from_the_active_node() {
         CLIENT.parse::<std::net::IpAddr>().unwrap()
     );
 }
+
+/// A node that forwards before it has caught up replays sessions that a later commit has ended.
+#[test]
+fn an_active_node_ends_a_replicated_session_that_its_policy_denies() {
+    let mut former = bench();
+    assert_eq!(ask(&mut former, 40_000, DMZ_HOST), Ok(Outcome::Sent));
+    let (mut active, mut denying) = (bench(), routed(&[]));
+    active.open(types::Epoch(EPOCH.0 + 0x100));
+    denying.policy = Arc::default();
+    active.reconfigure(denying);
+    modify_all(&mut active);
+    active.shards[0].install(&former.changes(), &mut active.out);
+    assert!(active.offloaded().is_empty());
+    assert!(ask(&mut active, 40_000, DMZ_HOST).is_err());
+    assert!(matches!(
+        active.changes()[..],
+        [SessionChange::Remove { .. }]
+    ));
+}
