@@ -53,7 +53,7 @@ impl Store {
                 None if file::may_be_outdated(&path) => table.mark_outdated(now, lease_ms),
                 None => {}
                 Some(error) if is_new && error.kind() == io::ErrorKind::NotFound => {
-                    table.mark_new(now, lease_ms)
+                    table.mark_new(now, lease_ms);
                 }
                 Some(error) => {
                     tracing::warn!(%error, file = %path.display(), "cannot read the DHCP leases");

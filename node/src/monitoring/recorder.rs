@@ -41,10 +41,8 @@ fn check_room(ctx: &NodeView) -> io::Result<()> {
 pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<StoreStats>) {
     let (mut sampler, mut last_end) = (Sampler::default(), ctx.view.clock.unix_millis() / 1_000);
     loop {
-        tokio::time::sleep(Duration::from_millis(
-            POLL_INTERVAL_MS - ctx.view.clock.unix_millis() % POLL_INTERVAL_MS,
-        ))
-        .await;
+        let wait_ms = POLL_INTERVAL_MS - ctx.view.clock.unix_millis() % POLL_INTERVAL_MS;
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
         let (valid, tiers) = (ctx.view.valid(), ctx.view.tiers());
         let step = tiers
             .first()

@@ -50,7 +50,6 @@ pub(super) fn start(
     let (verdict_sender, verdict) = watch::channel(Verdict::default());
     let (census_sender, census) = watch::channel(Census::default());
     let drift = start_installer(parts, traces, subsystem);
-    let kernel_addresses = start_devices(parts, &running, subsystem);
     let (routing, routing_orders) = super::routing::start(parts, running.clone(), subsystem)?;
     let services = watch::Sender::default();
     let conditions = start_tracking(parts, (&running, &verdict), &routing, &services, subsystem)?;
@@ -71,15 +70,15 @@ pub(super) fn start(
         census: census_sender,
         data_directory: parts.data_directory.clone(),
         started_with: Arc::clone(&started_with),
-        kernel_addresses,
+        kernel_addresses: start_devices(parts, &running, subsystem),
         services: services.subscribe(),
     };
     subsystem.spawn("health", monitor.run(subsystem.shutdown()));
-    let survivor = start_quorum_monitor(parts, running.clone(), without_quorum, subsystem);
     start_sync_monitor(parts, subsystem);
     let dhcp = super::dhcp::start(parts, &running, subsystem);
     start_reconciler(parts, (running_sender, &running), dhcp.leases(), subsystem);
     let view = NodeView {
+        survivor: start_quorum_monitor(parts, running.clone(), without_quorum, subsystem),
         local_services: start_local_services(parts, running.clone(), subsystem)?,
         site: parts.site.clone(),
         clock: parts.clock,
@@ -93,7 +92,6 @@ pub(super) fn start(
         drift,
         timelines,
         census,
-        survivor,
         placements,
         routing,
         conditions,

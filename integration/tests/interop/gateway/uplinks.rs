@@ -147,10 +147,14 @@ fn a_service_route_leaves_a_silent_gateway(sandbox: &Sandbox) -> Result<()> {
     run(&second, "ip link set two0 down")?;
     reports(&pair, "next-hop")?;
     run(&pair.network.server, "ip link set wan0 up")?;
-    pair.verdict(active, "protected")?;
+    wait::until_true("only the second uplink to be down", || {
+        let reply = pair.verdict(active, "degraded")?.to_string();
+        Ok(reply.contains("fails its probes on two") && !reply.contains("no live next hop"))
+    })?;
     let (_, _, source) = tcp_pair(&pair.network, FAR.into())?;
     ensure!(source.ip() == WAN_ADDRESS, "{source}");
-    Ok(())
+    run(&second, "ip link set two0 up")?;
+    pair.verdict(active, "protected").map(drop)
 }
 
 fn a_static_route_leaves_a_link_that_is_down(sandbox: &Sandbox) -> Result<()> {

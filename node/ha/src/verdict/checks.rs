@@ -35,7 +35,8 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     quorum(facts, &mut failed);
     match &facts.peer {
         Some(peer) => {
-            heard(&facts.here, peer, &mut failed);
+            heard(peer, &mut failed);
+            peer_revision(&facts.here, peer, &mut failed);
             of_each_group(facts, &mut failed, standby);
             failed.extend(node::clocks(&facts.here, peer));
         }
@@ -162,7 +163,7 @@ fn quorum(facts: &PairFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
+fn heard(peer: &PeerFacts, failed: &mut Vec<Failed>) {
     if !peer.heard && peer.garbled {
         failed.push(Failed {
             may_go: false,
@@ -216,6 +217,9 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
                 .to_owned(),
         });
     }
+}
+
+fn peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
     // Where it runs the committed one and this node does not, that is said of this node.
     if let Some(other) = peer.runs_other.filter(|other| *other != here.revision) {
         failed.push(Failed {
