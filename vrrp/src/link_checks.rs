@@ -164,6 +164,7 @@ impl LinkChecks {
             if let Some(member) = members.iter().find(|it| it.device() == name) {
                 let seen = Observed {
                     has_carrier: member.has_carrier,
+                    has_address: !member.plan.announced.is_empty(),
                     is_active,
                     peer_reaches,
                 };

@@ -58,6 +58,8 @@ fn a_dead_port_moves_the_role_without_an_ha_link(sandbox: &Sandbox) -> Result<()
         .cut(first, &pair.network.node(first).wan, Cut::Silent)?;
     pair.active(first.other())?;
     reports(&pair, first, first, "interface wan (wan0) has a carrier")?;
+    pair.tell(first, &["show", "interfaces"])?
+        .did(", isolated")?;
     load.everything_goes_on()?;
     pair.nobody_moves(first.other(), Duration::from_secs(5))?;
     load.stop_unharmed()

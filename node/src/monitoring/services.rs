@@ -10,6 +10,7 @@ use std::time::Duration;
 use alarms::Definition;
 use ha::measured::{Impact, ServiceFault};
 use proto::ops::PeerPath;
+use types::Instant;
 
 use crate::health::measured::ServiceReport;
 use crate::status::NodeView;
@@ -18,16 +19,27 @@ use crate::status::service_paths::failed_paths;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The alarms that belong to the router. All others belong to the reporting node.
-pub(super) const OF_ROUTER: [&str; 3] = ["service-path-down", "peer-unreachable", "peer-path-down"];
+pub(super) const OF_ROUTER: [&str; 4] = [
+    "service-path-down",
+    "peer-unreachable",
+    "peer-path-down",
+    "dns-no-resolver",
+];
+
+/// The fault that only an active node detects, within [`INHERITED_FOR`].
+const INHERITED: &str = "dns-no-resolver";
+const INHERITED_FOR: Duration = Duration::from_secs(12);
 
 pub(super) async fn run(view: &NodeView) {
     let mut expected_listeners = BTreeSet::new();
+    let mut inherited = (Vec::new(), Instant::START);
     loop {
         let mut collector = Collector {
             view,
             report: ServiceReport::default(),
         };
         collector.dhcp_and_dns();
+        collector.inherit(&mut inherited);
         collector.host(&mut expected_listeners);
         collector.uplinks();
         collector.peers();
@@ -71,6 +83,32 @@ impl Collector<'_> {
                 _ => Impact::Shared,
             };
             self.add(impact, fault.kind, &fault.subject, fault.message);
+        }
+    }
+
+    /// Repeats the active node's faults on the standby, and after a takeover until this node could have found them.
+    fn inherit(&mut self, (faults, until): &mut (Vec<ServiceFault>, Instant)) {
+        let (now, pair) = (
+            self.view.clock.now(),
+            self.view.verdict.borrow().pair.clone(),
+        );
+        if !self.view.roles.is_active() {
+            let peer = pair
+                .as_ref()
+                .and_then(|it| it.peer.as_ref()?.report.as_ref());
+            let peer = peer.filter(|it| it.active.is_some());
+            if let Some(peer) = peer {
+                let reported = peer.service_faults();
+                *faults = reported
+                    .filter(|it| it.kind == INHERITED)
+                    .cloned()
+                    .collect();
+                *until = now + INHERITED_FOR;
+            }
+        }
+        if now < *until {
+            faults.retain(|fault| self.report.faults.iter().all(|it| it.kind != fault.kind));
+            self.report.faults.extend_from_slice(faults);
         }
     }
 

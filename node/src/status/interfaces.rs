@@ -27,6 +27,11 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         InterfaceRole::Standby => "vrrp-standby",
         InterfaceRole::Lent => "vrrp-standby, lent",
     };
+    let is_isolated = ctx
+        .roles
+        .statuses()
+        .iter()
+        .any(|it| it.link_checks.is_isolated(status.giid));
     let answers_virtually = matches!(status.role, InterfaceRole::Active | InterfaceRole::Borrowed);
     let mac = status
         .virtual_mac
@@ -51,7 +56,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         giid: u32::from(status.giid.0),
         admin: up_or_down(status.link.admin_up),
         oper: up_or_down(status.link.oper_up),
-        redundancy: redundancy.to_owned(),
+        redundancy: [redundancy, if is_isolated { ", isolated" } else { "" }].concat(),
         mac: mac.to_string(),
         addresses: addresses.iter().map(|it| text(&it.interface)).collect(),
         port: status.port.to_owned(),

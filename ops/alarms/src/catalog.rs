@@ -123,7 +123,7 @@ pub static CATALOG: &[Definition] = &[
         kind: "dnsmasq-down", category: Category::Process, severity: Severity::Critical, seconds: (2, 1),
         cause: "dnsmasq is missing or keeps failing.",
         impact: "While this node is active, DHCP or DNS requests get no answer.",
-        next_step: "Install the package dnsmasq-base, or correct dnsmasq-program in node.toml; see 'tandem show dhcp'.",
+        next_step: "See 'tandem show dhcp' and the node's log. If the program is missing, install dnsmasq-base or correct dnsmasq-program in node.toml.",
     },
     Definition {
         kind: "dns-no-resolver", category: Category::Interface, severity: Severity::Critical, seconds: (0, 1),

@@ -30,6 +30,8 @@ const MAX_UNANSWERED: usize = 16;
 /// Ticks before an active node lets its peer try a device that cannot be tested, and before the peer returns the role.
 const TRIAL_AFTER: u32 = 25;
 const TRIAL_LENGTH: u32 = 150;
+/// The length doubles with every second repetition, this many times at most.
+const MAX_DOUBLINGS: u32 = 5;
 
 /// A frame to send.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -54,6 +56,8 @@ pub struct Observed<'a> {
     pub has_carrier: bool,
     /// Whether this node is active.
     pub is_active: bool,
+    /// Whether the device has an address. A DHCP uplink has none until its first lease.
+    pub has_address: bool,
     /// The peer's [`DeviceCheck::reached`] of all devices; `None` while the peer is not known to run link checks.
     pub peer_reaches: Option<&'a [(Giid, IpAddr)]>,
 }
@@ -76,6 +80,8 @@ pub struct DeviceCheck {
     /// The peer's MAC address, and the ticks since its last hello on any VLAN.
     peer: Option<(MacAddr, u32)>,
     trial: Trial,
+    /// How often the trial has been repeated for lack of an address.
+    retrials: u32,
 }
 
 impl DeviceCheck {
@@ -160,8 +166,15 @@ impl DeviceCheck {
         let is_untestable = self.states().all(|(_, it)| it == Connectivity::Untested);
         self.trial = match self.trial {
             _ if !is_untestable || seen.peer_reaches.is_none() => Trial::Idle,
-            Trial::Idle => Trial::DueIn(TRIAL_AFTER),
+            Trial::Idle => {
+                self.retrials = 0;
+                Trial::DueIn(TRIAL_AFTER)
+            }
             Trial::DueIn(left) if seen.is_active => Trial::DueIn(left.saturating_sub(1)),
+            Trial::Done if seen.is_active && !seen.has_address => {
+                self.retrials = self.retrials.saturating_add(1);
+                Trial::DueIn(TRIAL_LENGTH << (self.retrials / 2).min(MAX_DOUBLINGS))
+            }
             Trial::DueIn(0) | Trial::Done => Trial::Done,
             // A node that has been standby for longer than a startup takes gets the role for the peer's trial.
             Trial::DueIn(_) if self.ticks > TRIAL_AFTER => Trial::DueIn(TRIAL_LENGTH),
@@ -208,7 +221,7 @@ impl DeviceCheck {
             && !self.states().any(|(_, it)| it.passes_frames())
     }
 
-    /// Whether the peer should get the role once, because only an active node obtains a lease and learns hosts.
+    /// Whether the peer should get the role, because only an active node obtains a lease and learns hosts.
     pub fn wants_trial(&self) -> bool {
         self.trial == Trial::DueIn(0)
     }

@@ -43,6 +43,18 @@ pub(super) fn hung_daemons_restart_and_a_dead_resolver_is_reported(
     drop(provider);
     pair.alarmed(active, "dns-no-resolver")?;
     ensure!(faults(&pair, active)? == 1 && faults(&pair, active.other())? == 0);
+    // The next active node must not report `protected` before it has tested the resolver.
+    pair.verdict(active.other(), "degraded")?;
+    pair.alarmed(active.other(), "dns-no-resolver")?;
+    pair.tell(active, &["request", "ha", "switchover"])?
+        .did("is active")?;
+    let active = active.other();
+    let mut was_protected = false;
+    wait::until_true("the new active node to find the fault", || {
+        was_protected |= reply::word(&pair.show(active, "ha")?, "verdict") == "protected";
+        Ok(faults(&pair, active)? == 1)
+    })?;
+    ensure!(!was_protected, "the switchover hid the fault");
     let _provider = lease(&pair, 50)?;
     wait::until_true("the fault to clear", || Ok(faults(&pair, active)? == 0))?;
 

@@ -58,7 +58,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_shows_nothing_has_to_go_in_the_end() {
         let local = Arc::new(pair_with_witness(NodeId(1)));
-        let visitor = ClientIdentity::new(local, None);
+        let visitor = ClientIdentity::new(local, &[]);
         let stay = tokio::time::timeout(VISIT * 2, visitor.overstays());
         assert!(stay.await.is_ok());
 

@@ -11,6 +11,7 @@ struct Pair {
     active: usize,
     was_isolated: [bool; 2],
     trials: usize,
+    has_address: bool,
 }
 
 impl Pair {
@@ -27,6 +28,7 @@ impl Pair {
             active: 0,
             was_isolated: [false; 2],
             trials: 0,
+            has_address: true,
         };
         pair.run(30, &|_, _, _| true);
         assert!(
@@ -46,6 +48,7 @@ impl Pair {
             }
             let frames = self.nodes[node].tick(Observed {
                 has_carrier: true,
+                has_address: self.has_address,
                 is_active: node == self.active,
                 peer_reaches: Some(&reached),
             });
@@ -186,4 +189,14 @@ fn of_two_dead_ports_the_first_repaired_one_is_used() {
         assert_eq!(pair.run(delay, &|_, from, _| from > 1), [Silent; 2]);
         assert_eq!(pair.run(8, &|_, from, _| from != 1), [Hosts, Isolated]);
     }
+}
+
+#[test]
+fn trials_repeat_at_growing_intervals_without_a_lease() {
+    let mut pair = Pair::new(1, &[]);
+    pair.has_address = false;
+    pair.run(400, &|_, _, _| false);
+    assert_eq!((pair.active, pair.trials), (1, 3));
+    pair.run(18_000, &|_, _, _| false);
+    assert!((15..25).contains(&pair.trials), "{}", pair.trials);
 }

@@ -121,6 +121,9 @@ pub(super) fn only_the_access_policy_opens_a_port(sandbox: &Sandbox) -> Result<(
     let (node, client) = (pair.host(Member::Node(active)), &pair.network.client);
     let (before, routes) = (kernel_state(node)?, run(node, "ip route")?);
     let ntp = node.run(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 123)))??;
+    let _on_standby = pair
+        .host(Member::Node(active.other()))
+        .run(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 123)))??;
     let is_dropped = |from: &Host, reason: &str| {
         let (socket, count) = (
             udp_to(from, (LAN_GATEWAY, 123).into())?,
@@ -148,6 +151,8 @@ pub(super) fn only_the_access_policy_opens_a_port(sandbox: &Sandbox) -> Result<(
         ],
     )?;
     carries_tcp_and_fragments(&pair, active)?;
+    // Its listener has closed, which would make the nodes unready.
+    configure(&pair, active, "lan", &["host-service dns enabled false"])?;
     is_dropped(client, "host-service-denied")?;
     run(
         &pair.network.server,

@@ -225,9 +225,10 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
         let name = &node.name;
         let (beside, next_step) = if node.interfaces_reached.contains(interface) {
             (
-                "although other frames do",
+                "although its own port works",
                 "a filter or a switch blocks VRRP (IP protocol 112, to 224.0.0.18 and ff02::12), or the network \
-                 is partitioned: check the switches between the nodes"
+                 is partitioned: check the switches between the nodes, and that the active node's port allows the \
+                 virtual MAC address"
                     .to_owned(),
             )
         } else {
@@ -275,7 +276,7 @@ fn storage(node: &NodeFacts, failed: &mut Vec<Failed>) {
         failed.push(node.lacks(
             Check::Storage,
             why,
-            "free space on the data directory's disk, or check it for faults; the node resumes automatically \
+            "check that the data directory's disk is writable and has free space; the node resumes automatically \
              and forwarding continues meanwhile",
         ));
     } else if let Some(free) = node.storage.free_percent
