@@ -217,7 +217,7 @@ fn a_group_is_not_given_to_a_node_that_is_cut_off_from_it(sandbox: &Sandbox) -> 
         })
     };
     says("ha", "interface wan (wan0) has a carrier")?;
-    says("ha explain", "traffic on wan stops until it is repaired")?;
+    says("ha explain", "forwarding stops until it recovers")?;
     pair.network.cut_ha(Side::B)?;
     says("redundancy-groups", "cannot take over this group")?;
     let history = pair.show(Side::B, "redundancy-groups")?.to_string();

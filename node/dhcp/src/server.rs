@@ -177,7 +177,7 @@ impl<'a> Request<'a> {
         self.probes.user(address, self.host.mac, self.now.ms)
     }
 
-    /// Whether the client is entitled to `address`, whoever else uses it.
+    /// Whether the client is entitled to `address`, even if another host uses it.
     fn holds(&self, table: &Table, address: Ipv4Addr) -> bool {
         self.fixed == Some(address) || table.is_held_by(address, &self.host.id, self.now.ms)
     }

@@ -52,7 +52,7 @@ impl Properties {
         }
     }
 
-    /// Starts anew once the pair is protected. Returns whether any connection is being replaced.
+    /// Resets the exceptions once the pair is protected. Returns whether any connection is being replaced.
     pub(super) fn reconnect(&mut self, services: &[Service]) -> bool {
         self.restarted.clear();
         let excused = std::mem::take(&mut self.excused);

@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// How long the faults of a round last: enough for a violation of [`LIMIT`] to show.
 const HOLD: Duration = LIMIT.saturating_add(Duration::from_secs(2));
 /// Limits the waits that no property limits, such as for `protected` after a repair.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// Covers asynchronous work: the replication of a new session, and the revalidation of sessions after a commit.
 const SETTLE: Duration = Duration::from_secs(1);
 
@@ -143,7 +143,7 @@ impl<'a> Run<'a> {
 
     /// Waits until both nodes say `protected`, and returns the active one.
     pub(super) fn await_protected(&mut self) -> Result<Side> {
-        self.until("the verdict protected", PATIENCE, |run| {
+        self.until("the verdict protected", TIMEOUT, |run| {
             let mut statuses = run.statuses();
             statuses.retain(Status::is_protected);
             status::active(&statuses)
@@ -205,7 +205,7 @@ impl<'a> Run<'a> {
     }
 
     fn await_services_since(&mut self, moment: Duration) -> Result<()> {
-        self.until("all services to work at once", PATIENCE, |run| {
+        self.until("all services to work at once", TIMEOUT, |run| {
             run.properties
                 .work_since(&run.services.all, moment)
                 .then_some(())
@@ -251,7 +251,7 @@ impl<'a> Run<'a> {
             Side::B
         };
         let mut process = self.start_commit(side, &lines)?;
-        let status = self.until("the commit", PATIENCE, |_| process.ended().transpose())??;
+        let status = self.until("the commit", TIMEOUT, |_| process.ended().transpose())??;
         ensure!(
             status.success(),
             "a protected pair refused a commit: {}",
