@@ -29,6 +29,8 @@ pub(super) const OF_ROUTER: [&str; 4] = [
 /// The fault that only an active node detects, within [`INHERITED_FOR`].
 const INHERITED: &str = "dns-no-resolver";
 const INHERITED_FOR: Duration = Duration::from_secs(12);
+/// The last report of the active peer can be read this long after the takeover.
+const LAST_REPORT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(view: &NodeView) {
     let mut expected_listeners = BTreeSet::new();
@@ -92,18 +94,16 @@ impl Collector<'_> {
             self.view.clock.now(),
             self.view.verdict.borrow().pair.clone(),
         );
-        if !self.view.roles.is_active() {
-            let peer = pair
-                .as_ref()
-                .and_then(|it| it.peer.as_ref()?.report.as_ref());
-            let peer = peer.filter(|it| it.active.is_some());
-            if let Some(peer) = peer {
-                let reported = peer.service_faults();
-                *faults = reported
-                    .filter(|it| it.kind == INHERITED)
-                    .cloned()
-                    .collect();
+        let peer = pair
+            .as_ref()
+            .and_then(|it| it.peer.as_ref()?.report.as_ref());
+        if let Some(peer) = peer.filter(|it| it.active.is_some()) {
+            if !self.view.roles.is_active() {
                 *until = now + INHERITED_FOR;
+            }
+            if now + INHERITED_FOR < *until + LAST_REPORT {
+                let reported = peer.service_faults().filter(|it| it.kind == INHERITED);
+                *faults = reported.cloned().collect();
             }
         }
         if now < *until {
