@@ -72,15 +72,15 @@ impl Schedule {
 }
 
 /// The faults that apply to `site`, in groups that are equally likely.
-fn catalogue(site: Site, side: Side) -> Vec<Vec<Fault>> {
+fn catalogue(site: Site, target: Side) -> Vec<Vec<Fault>> {
     use LinkFault::{CannotReceive, CannotSend, Dead, Pulled, Removed};
     let layout = site.layout;
-    let node = |faults: &[NodeFault]| faults.iter().map(|it| Fault::Node(side, *it)).collect();
+    let node = |faults: &[NodeFault]| faults.iter().map(|it| Fault::Node(target, *it)).collect();
     let links = |devices: &[&'static str], faults: &[LinkFault]| {
         let on = |device| {
             faults
                 .iter()
-                .map(move |it| Fault::Node(side, NodeFault::Link(device, *it)))
+                .map(move |it| Fault::Node(target, NodeFault::Link(device, *it)))
         };
         devices.iter().copied().flat_map(on).collect()
     };
@@ -157,21 +157,21 @@ impl Random {
             .context("nothing to pick from")
     }
 
-    fn fault(&mut self, site: Site, side: Side) -> Result<Fault> {
-        let group = self.pick(&catalogue(site, side))?;
+    fn fault(&mut self, site: Site, target: Side) -> Result<Fault> {
+        let group = self.pick(&catalogue(site, target))?;
         self.pick(&group)
     }
 
     /// One fault or a pair. Independent draws would seldom give a shared fault or a fault of a lone node.
     fn faults(&mut self, site: Site) -> Result<Vec<Fault>> {
-        let side = self.pick(&[ACTIVE, ACTIVE, STANDBY])?;
-        let fault = self.fault(site, side)?;
+        let target = self.pick(&[ACTIVE, ACTIVE, STANDBY])?;
+        let fault = self.fault(site, target)?;
         let mut faults = match self.next() % 8 {
             0 => vec![fault, fault.mirrored()],
-            1 => vec![Fault::Node(side.other(), NodeFault::PowerCut), fault],
-            2 => vec![fault, self.fault(site, side)?],
-            3 | 4 => vec![fault, self.fault(site, side.other())?],
-            5 if self.one_in(2) => vec![Fault::Node(side, self.pick(&DATA_LOSS)?)],
+            1 => vec![Fault::Node(target.other(), NodeFault::PowerCut), fault],
+            2 => vec![fault, self.fault(site, target)?],
+            3 | 4 => vec![fault, self.fault(site, target.other())?],
+            5 if self.one_in(2) => vec![Fault::Node(target, self.pick(&DATA_LOSS)?)],
             _ => vec![fault],
         };
         faults.dedup();
