@@ -31,8 +31,9 @@ use scripted::{
     a_dead_wan_port_moves_the_role, a_dead_wan_port_on_the_standby_prevents_a_switchover,
     a_missing_dnsmasq_moves_the_role, a_node_that_cannot_receive_gives_up_the_role,
     a_node_with_damaged_data_can_take_over_again, a_short_schedule, saturated_cpus_move_no_role,
-    the_provider_renumbers_during_a_failover, the_wan_lease_outlasts_a_clock_step,
-    the_wan_lease_outlasts_an_ha_link_cut, the_wan_lease_runs_out,
+    services_work_over_the_link_of_the_peer, the_provider_renumbers_during_a_failover,
+    the_wan_lease_outlasts_a_clock_step, the_wan_lease_outlasts_an_ha_link_cut,
+    the_wan_lease_runs_out,
 };
 
 /// The time limit of cases whose length an environment variable sets.
@@ -56,6 +57,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_wan_lease_runs_out).slow(),
     case!(a_node_with_damaged_data_can_take_over_again).slow(),
     case!(the_provider_renumbers_during_a_failover).slow(),
+    case!(services_work_over_the_link_of_the_peer).slow(),
     case!(a_short_schedule),
     case!(a_dead_wan_port_moves_the_role),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),

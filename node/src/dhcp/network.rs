@@ -54,10 +54,12 @@ impl Network for DataPlane {
     }
 
     fn has_link(&self, interface: Giid) -> bool {
-        self.handle
-            .interfaces()
-            .link(interface)
-            .is_some_and(|it| it.oper_up)
+        let link = self.handle.interfaces().link(interface);
+        let uses_peer_link = || {
+            let mut all = self.handle.interfaces().list().into_iter();
+            all.any(|it| it.giid == interface && it.role == forwarding::InterfaceRole::Borrowed)
+        };
+        link.is_some_and(|it| it.oper_up) || uses_peer_link()
     }
 
     fn send(&self, interface: Giid, frame: &[u8]) {

@@ -85,6 +85,26 @@ pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
     })
 }
 
+pub(super) fn services_work_over_the_link_of_the_peer(sandbox: &Sandbox) -> Result<()> {
+    Run::perform(sandbox, Site::new(Layout::Setup), |run| {
+        keeps_the_role(run, |run, active| {
+            let faults = [(active.other(), WAN), (active, LAN)].map(|(node, device)| {
+                Fault::Node(node, NodeFault::Link(device, LinkFault::Pulled))
+            });
+            for fault in faults {
+                run.inject(fault)?;
+                await_report(run, fault)?;
+            }
+            run.await_services()?;
+            for fault in faults.into_iter().rev() {
+                run.repair(fault)?;
+                run.await_services()?;
+            }
+            Ok(())
+        })
+    })
+}
+
 pub(super) fn a_dead_provider_moves_no_role(sandbox: &Sandbox) -> Result<()> {
     moves_no_role(sandbox, Fault::Provider(WAN, ProviderFault::Dead))
 }
