@@ -23,7 +23,7 @@ use crate::peers::local::Local;
 
 /// The one question that needs no certificate.
 const JOIN: &str = "/tandem.raft.Admission/Join";
-/// Newcomers whose question is looked at, at a time. A cluster has three members.
+/// The maximum number of concurrent join requests. A cluster has three members.
 const NEWCOMERS: usize = 16;
 /// For a newcomer to say what it wants.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ enum Caller {
     /// Its certificate is known.
     Member,
     /// It may have something short to say.
-    Newcomer,
+    JoiningNode,
     /// It shows nothing.
     Nobody,
 }
@@ -64,7 +64,7 @@ impl RequestLimitLayer {
     /// Who it is that asks.
     fn look<B>(&self, request: &Request<B>) -> Caller {
         if request.uri().path() == JOIN {
-            return Caller::Newcomer;
+            return Caller::JoiningNode;
         }
         if !self.secured {
             return Caller::Member;
@@ -73,7 +73,7 @@ impl RequestLimitLayer {
         let shown = connection.and_then(TlsConnectInfo::peer_certs);
         match shown.and_then(|chain| identify(&self.local, &chain)) {
             Some(shown) if self.local.roster.now().knows(shown) => Caller::Member,
-            Some(_) => Caller::Newcomer,
+            Some(_) => Caller::JoiningNode,
             None => Caller::Nobody,
         }
     }
@@ -117,7 +117,7 @@ where
                 let request = request.map(|body| Body::new(BufferedBody::new(body, most)));
                 Box::pin(self.inner.call(request))
             }
-            Caller::Newcomer => self.handle_join(request),
+            Caller::JoiningNode => self.handle_join(request),
             Caller::Nobody => refused(&Status::unauthenticated(
                 "no certificate of a member of this cluster",
             )),
