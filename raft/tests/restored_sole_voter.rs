@@ -90,6 +90,22 @@ async fn an_operator_can_go_on_with_it_when_the_other_node_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outdated_store_is_quarantined_although_the_first_start_was_interrupted() {
+    let mut lab = of_the_time_alone(Lab::pair(), "").await;
+    let database = Backup::of(lab.data_dir(A).join("control"));
+    lab.start(B).await;
+    lab.start(A).await;
+    lab.stop_all().await;
+    // The start has written its small files, but nothing to the database.
+    database.put_back_except(&["incarnation"]);
+    lab.start(A).await;
+    let alone = lab.cluster(A).control.propose(set_config(1, "alone"));
+    assert!(alone.await.unwrap_err().is_retryable());
+    lab.start(B).await;
+    b_is_right(&lab, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nor_where_only_its_data_directory_tells() {
     let mut lab = of_the_time_alone(Lab::pair(), "control").await;
     lab.start(A).await;

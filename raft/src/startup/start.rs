@@ -34,8 +34,8 @@ use crate::plan::{ClusterPlan, Listen, TlsFiles};
 use crate::protocol::transport::Peers;
 use crate::server::grpc::{Service, adopt, bind, serve};
 use crate::store::{
-    Journal, Recovered, ReopeningStore, check_marker, damaged_beside, is_beside, occupy,
-    put_away_if_older,
+    Journal, Recovered, ReopeningStore, check_marker, damaged_beside, is_beside,
+    is_marked_outdated, occupy, put_away_if_older,
 };
 
 mod incarnations;
@@ -85,7 +85,9 @@ pub async fn start(
     local.doubt = doubt(&plan, &local).map_err(|source| unusable(&plan, source))?;
     let storage = Storage::of(&plan);
     let (opened, recovered) = storage.load(&local)?;
-    local.trails |= is_restorable(&plan) && lacks_members(&plan, &recovered);
+    let is_marked = is_marked_outdated(&path, recovered.founded);
+    let is_marked = is_marked.map_err(|source| unusable(&plan, source))?;
+    local.trails |= is_restorable(&plan) && (is_marked || lacks_members(&plan, &recovered));
     local.had_content = had_content(&plan, &recovered);
     if local.had_content && recovered.is_blank() && lives.last.is_some() {
         tracing::warn!(

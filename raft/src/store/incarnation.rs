@@ -13,6 +13,7 @@ use super::number::Number;
 use super::{files, number};
 
 const FILE: &str = "incarnation";
+const OUTDATED: &str = "outdated";
 
 /// Neither clocks nor other members are believed beyond this number: there must be some left to begin. Seconds
 /// of Unix time get there in the year 2105.
@@ -59,6 +60,20 @@ pub(crate) fn next_incarnation(
 pub(crate) fn note_incarnation(folder: &Path, begins: Incarnation) -> io::Result<()> {
     files::create_folder(folder)?;
     number::keep(&folder.join(FILE), begins.0.into())
+}
+
+/// Records that the content which incarnation `founded` began in the store at `path` is outdated.
+///
+/// The record outlives a start that ends before the content is quarantined. It needs no removal, because the
+/// emptied store belongs to a later incarnation.
+pub(crate) fn mark_outdated(path: &Path, founded: Incarnation) -> io::Result<()> {
+    number::keep(&path.join(OUTDATED), founded.0.into())
+}
+
+/// Whether [`mark_outdated`] was called for this content of the store.
+pub(crate) fn is_marked_outdated(path: &Path, founded: Option<Incarnation>) -> io::Result<bool> {
+    let marked = number::read(&path.join(OUTDATED))?;
+    Ok(founded.is_some_and(|it| matches!(marked, Number::Is(number) if number == u64::from(it.0))))
 }
 
 /// The life that used `folder` last. What cannot be read as a number says nothing, and is told of; the

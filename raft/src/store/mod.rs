@@ -42,7 +42,9 @@ pub(crate) use classify_error::{is_disk_fault, unwritable};
 pub(crate) use codec::{decode, encode};
 pub(crate) use folder::{occupy, probe};
 pub use health::{NoRoom, StorageHealth};
-pub(crate) use incarnation::{last_incarnation, next_incarnation, note_incarnation};
+pub(crate) use incarnation::{
+    is_marked_outdated, last_incarnation, mark_outdated, next_incarnation, note_incarnation,
+};
 pub(crate) use journal::Journal;
 pub use keyspace::{Change, Headroom, Key, KvStore};
 pub use log::kept_aside;

@@ -29,6 +29,14 @@ impl Backup {
         self.copy_to(&self.place);
     }
 
+    /// Overwrites the files of the copy, except the `kept` ones. Newer files stay.
+    pub(crate) fn put_back_except(&self, kept: &[&str]) {
+        for name in kept {
+            std::fs::remove_file(self.copy.path().join(name)).unwrap();
+        }
+        self.copy_to(&self.place);
+    }
+
     /// Puts the copy somewhere else.
     pub(crate) fn copy_to(&self, place: &Path) {
         copy_all(self.copy.path(), place);

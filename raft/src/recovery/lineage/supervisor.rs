@@ -91,7 +91,10 @@ impl Supervisor {
                 // Nobody else votes: there is nothing to wait for.
                 let _ended = instance.running.raft.trigger().elect(false).await;
             }
-            self.control.seat.set(Some(instance.running.clone()));
+            // An outdated sole voter would accept proposals until its instance ends.
+            if !forgets {
+                self.control.seat.set(Some(instance.running.clone()));
+            }
             if let Some(done) = owed.take() {
                 let _unheard = done.send(Ok(lineage));
             }

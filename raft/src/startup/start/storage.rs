@@ -17,8 +17,8 @@ use crate::plan::{ClusterPlan, StoreKind};
 use crate::startup::assembly::{DeferredStart, is_restorable};
 use crate::store::{
     DiskStore, KvStore, Recovered, ReopeningStore, SuspectedRollback, is_disk_fault,
-    last_incarnation, make_room, note_incarnation, open_or_replace, probe, read_copy,
-    reserve_space, unwritable,
+    last_incarnation, make_room, mark_outdated, note_incarnation, open_or_replace, probe,
+    read_copy, reserve_space, unwritable,
 };
 
 /// The location and settings of the control group's store.
@@ -77,6 +77,13 @@ impl Storage {
             .map_err(unusable)?;
         let (mut store, mut recovered) =
             open_or_replace(path, self.kind, begins, !self.is_restorable)?;
+        // Once the store has this incarnation's number, the next start cannot see that it was behind.
+        if let Some(founded) = recovered.founded
+            && local.trails
+            && recovered.decides_alone(local.me.id)
+        {
+            mark_outdated(path, founded).map_err(unusable)?;
+        }
         // In this order: see `store::incarnation`.
         note_incarnation(path, begins)
             .and_then(|()| note_incarnation(&self.data_dir, begins))
