@@ -4,6 +4,7 @@
 
 mod dhcp;
 mod doctor;
+mod firewall;
 mod flows_api;
 mod frr;
 mod gateway;
@@ -57,6 +58,7 @@ const SUITES: &[Suite] = &[
     ("svr_peers", svr_peers::CASES),
     ("peers", peers::CASES),
     ("differential", gateway::differential::CASES),
+    ("firewall", firewall::CASES),
     ("fast_path", gateway::fast_path::CASES),
     ("diagnostics", gateway::diagnostics::CASES),
     ("capacity", gateway::capacity::CASES),

@@ -1,0 +1,85 @@
+//! The networks, hosts and ports that rules and probes use. Many are adjacent, so that a boundary has a probe on each side.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use ipnet::IpNet;
+use lab::topology::pair_witness::net;
+
+const HOSTS: [u8; 8] = [15, 16, 17, 31, 32, 127, 128, 129];
+/// No source port is a destination port, so no probe is the reply to another.
+pub(super) const SOURCE_PORTS: [u16; 8] = [
+    32_767, 32_768, 32_769, 40_000, 40_001, 40_002, 49_151, 49_152,
+];
+pub(super) const DESTINATION_PORTS: [u16; 16] = [
+    1, 21, SSH, 23, 79, 80, 81, 442, PUBLIC, 444, 879, TARGET.1, 881, 1_023, 1_024, 65_535,
+];
+/// The host service.
+pub(super) const SSH: u16 = 22;
+/// The public port of the port forward.
+pub(super) const PUBLIC: u16 = 443;
+/// The host number in the DMZ and the port to which it leads.
+pub(super) const TARGET: (u8, u16) = (16, 880);
+
+/// A /24 and a /64, with the router at host number 1.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum Network {
+    Lan,
+    Dmz,
+    Wan,
+    /// Beyond the gateway of the WAN.
+    Internet,
+}
+
+impl Network {
+    pub(super) const CONNECTED: [Self; 3] = [Self::Lan, Self::Dmz, Self::Wan];
+    pub(super) const ALL: [Self; 4] = [Self::Lan, Self::Dmz, Self::Wan, Self::Internet];
+
+    /// The connected network through which the router reaches `ip`.
+    pub(super) fn of(ip: IpAddr) -> Self {
+        let mut all = Self::CONNECTED.into_iter();
+        all.find(|it| it.subnet(ip.is_ipv6()).contains(&ip))
+            .unwrap_or(Self::Wan)
+    }
+
+    /// The name of its network-interface. The device has a 0 appended.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Lan => "lan",
+            Self::Dmz => "dmz",
+            Self::Wan | Self::Internet => "wan",
+        }
+    }
+
+    pub(super) fn address(self, is_v6: bool, host: u8) -> IpAddr {
+        let ([a, b, c], group) = match self {
+            Self::Lan => ([192, 0, 2], 1),
+            Self::Dmz => ([198, 19, 20], 0x20),
+            Self::Wan => ([203, 0, 113], 2),
+            Self::Internet => ([198, 51, 100], 0x999),
+        };
+        if is_v6 {
+            Ipv6Addr::new(0x2001, 0xdb8, group, 0, 0, 0, 0, host.into()).into()
+        } else {
+            [a, b, c, host].into()
+        }
+    }
+
+    pub(super) fn subnet(self, is_v6: bool) -> IpNet {
+        net(self.address(is_v6, 0), if is_v6 { 64 } else { 24 })
+    }
+
+    pub(super) fn hosts(self, is_v6: bool) -> [IpAddr; HOSTS.len()] {
+        HOSTS.map(|it| self.address(is_v6, it))
+    }
+}
+
+pub(super) fn router_addresses(is_v6: bool) -> [IpAddr; 3] {
+    Network::CONNECTED.map(|it| it.address(is_v6, 1))
+}
+
+/// The hosts of all networks in ascending order.
+pub(super) fn all_hosts(is_v6: bool) -> Vec<IpAddr> {
+    let mut all = Network::ALL.map(|it| it.hosts(is_v6)).concat();
+    all.sort();
+    all
+}
