@@ -12,13 +12,16 @@ use lab::host::Host;
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 
-use super::layout::FAR6;
+use super::block_list::LISTED;
+use super::layout::{FAR, FAR6, PUBLISHED};
 use super::machine::SSH;
-use super::topology::{DESK, Topology};
+use super::topology::{DESK, DEVICE, LanHosts, Topology};
 use crate::gateway::run;
 
 /// No allowed traffic to a desk has this port.
 const DISCARD: u16 = 9;
+/// Only traffic that a firewall rule denies goes to this port in the Internet.
+const CHARGEN: u16 = 19;
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Dropping it stops the senders.
@@ -32,7 +35,7 @@ pub(super) struct Denied {
 
 /// A UDP flow to the Internet that is allowed until a commit denies its address.
 pub(super) struct Flow {
-    pub(super) address: Ipv4Addr,
+    address: Ipv4Addr,
     receiver: Socket,
 }
 
@@ -48,7 +51,7 @@ impl Denied {
     pub(super) fn start(&mut self, topology: &Topology) -> Result<()> {
         let first = topology.first_lan()?.lan;
         for target in &topology.lans {
-            self.watch(&target.desk)?;
+            self.watch(&target.desk, DISCARD)?;
             let desk = target.lan.address(DESK);
             let mut addresses = vec![IpAddr::from(desk)];
             for provider in &topology.providers {
@@ -88,12 +91,44 @@ impl Denied {
                 self.send(&topology.internet, (uplink.address(1), port).into())?;
             }
         }
+        if topology.layout.has_rules() {
+            self.start_against_rules(topology)?;
+        }
         Ok(())
     }
 
-    /// Starts a flow to an address that only this `number` uses.
-    pub(super) fn open_flow(&self, topology: &Topology, number: u8) -> Result<Flow> {
-        let address = Ipv4Addr::new(198, 18, 210, number);
+    /// Starts the traffic that the rules of `extended.conf` deny, or narrowly fail to allow.
+    fn start_against_rules(&mut self, topology: &Topology) -> Result<()> {
+        let (LanHosts { lan, desk, .. }, internet) = (topology.first_lan()?, &topology.internet);
+        self.watch(internet, CHARGEN)?;
+        let blocked: [IpAddr; 2] = ["198.18.220.2".parse()?, "2001:db8:999::bad".parse()?];
+        for address in blocked {
+            // A deprecated address is not chosen as a source.
+            run(
+                internet,
+                &format!("ip address add {address} dev {DEVICE} preferred_lft 0"),
+            )?;
+        }
+        for address in blocked.into_iter().chain([FAR.into(), FAR6.into()]) {
+            self.send(desk, (address, CHARGEN).into())?;
+        }
+        for node in [2, 3] {
+            self.send(desk, (lan.address(node), SSH).into())?;
+        }
+        self.send(internet, (PUBLISHED, DISCARD).into())
+    }
+
+    /// Starts the traffic that only the downloaded list denies. A protected pair has that list.
+    pub(super) fn start_against_list(&self, topology: &Topology) -> Result<()> {
+        run(
+            &topology.internet,
+            &format!("ip address add {LISTED}/32 dev lo"),
+        )?;
+        self.send(&topology.first_lan()?.desk, (LISTED, CHARGEN).into())
+    }
+
+    /// Starts a flow to `address`, which no other flow may use.
+    pub(super) fn open_flow(&self, topology: &Topology, address: Ipv4Addr) -> Result<Flow> {
         run(
             &topology.internet,
             &format!("ip address add {address}/32 dev lo"),
@@ -127,21 +162,21 @@ impl Denied {
     }
 
     /// Raw sockets see a SYN even if its reply cannot return.
-    fn watch(&mut self, host: &Host) -> Result<()> {
+    fn watch(&mut self, host: &Host, port: u16) -> Result<()> {
         // Only an IPv4 raw socket receives the IP header.
         for (loopback, port_offset) in [
             (IpAddr::from(Ipv4Addr::LOCALHOST), 22),
             (Ipv6Addr::LOCALHOST.into(), 2),
         ] {
-            let control = SocketAddr::new(loopback, DISCARD);
+            let control = SocketAddr::new(loopback, port);
             let domain = Domain::for_address(control);
             for protocol in [Protocol::TCP, Protocol::UDP] {
                 let socket =
                     host.run(|| Socket::new(domain, Type::RAW.nonblocking(), Some(protocol)))??;
-                // Accept a packet if its destination port is `DISCARD`.
+                // Accept a packet if its destination port is `port`.
                 socket.attach_filter(&[
                     SockFilter::new(0x28, 0, 0, port_offset),
-                    SockFilter::new(0x15, 0, 1, DISCARD.into()),
+                    SockFilter::new(0x15, 0, 1, port.into()),
                     SockFilter::new(0x06, 0, 0, u32::MAX),
                     SockFilter::new(0x06, 0, 0, 0),
                 ])?;
@@ -149,13 +184,16 @@ impl Denied {
                 if protocol == Protocol::UDP {
                     udp_to(host, control)?.send(b"control")?;
                 } else if host.run(|| TcpStream::connect(control))?.is_ok() {
-                    bail!("port {DISCARD} is in use");
+                    bail!("port {port} is in use");
                 }
                 wait::until_true("the detector to see a control packet", || {
                     Ok(drain(&socket))
                 })?;
                 self.detectors.push((
-                    format!("{protocol:?} over {domain:?} at {}", host.name()),
+                    format!(
+                        "{protocol:?} over {domain:?} at port {port} of {}",
+                        host.name()
+                    ),
                     socket,
                 ));
             }

@@ -9,6 +9,8 @@ use super::machine::tandem;
 /// The resolver and server beyond all providers.
 pub(super) const FAR: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 1);
 pub(super) const FAR6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x999, 0, 0, 0, 0, 1);
+/// The address of the first desk that only a firewall rule opens to the Internet.
+pub(super) const PUBLISHED: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x10, 0, 0, 0, 0, 0x80);
 /// The devices of a node.
 pub(super) const HA: &str = "ha0";
 pub(super) const LAN: &str = "lan0";
@@ -175,6 +177,11 @@ impl Layout {
 
     pub(super) fn has_host_service(self) -> bool {
         self != Self::Setup
+    }
+
+    /// Whether it has the firewall rules of `extended.conf`.
+    pub(super) fn has_rules(self) -> bool {
+        self == Self::Extended
     }
 
     /// Whether the router probes a host beyond each provider's gateway.

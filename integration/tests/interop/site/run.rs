@@ -1,5 +1,6 @@
 //! The steps of a run. Every step checks the properties while it waits.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -76,6 +77,9 @@ impl<'a> Run<'a> {
         run.denied.start(&run.rig.topology)?;
         run.hold(SETTLE)?;
         run.await_protected()?;
+        if run.rig.topology.layout.has_rules() {
+            run.denied.start_against_list(&run.rig.topology)?;
+        }
         Ok(run)
     }
 
@@ -233,18 +237,33 @@ impl<'a> Run<'a> {
         Ok(fault)
     }
 
-    /// Commits a service that denies a running flow. Property 4 covers that flow from then on.
-    fn commit_denial(&mut self) -> Result<()> {
-        let flow = self.denied.open_flow(&self.rig.topology, self.commits)?;
-        self.until("a flow that is still allowed", LIMIT, |_| {
-            flow.has_arrived().then_some(())
-        })?;
+    /// Commits the denial of running flows by a service, and by a changed rule and set if the layout has them.
+    /// Property 4 covers those flows from then on.
+    pub(super) fn commit_denial(&mut self) -> Result<()> {
+        let [by_service, by_rule, by_set] =
+            [210, 211, 212].map(|it| Ipv4Addr::new(198, 18, it, self.commits));
         let service = format!("config authority service denied-{}", self.commits);
         let tenant = self.rig.topology.first_lan()?.lan.name;
-        let lines = [
-            format!("{service} address {}/32", flow.address),
+        let mut addresses = vec![by_service];
+        let mut lines = vec![
+            format!("{service} address {by_service}/32"),
             format!("{service} access-policy {tenant} permission deny"),
         ];
+        if self.rig.topology.layout.has_rules() {
+            addresses.extend([by_rule, by_set]);
+            lines.extend([
+                format!("config authority firewall rule 20 destination {by_rule}"),
+                format!("config authority address-set blocked-v4 address {by_set}"),
+            ]);
+        }
+        let mut flows = Vec::new();
+        for address in addresses {
+            let flow = self.denied.open_flow(&self.rig.topology, address)?;
+            self.until("a flow that is still allowed", LIMIT, |_| {
+                flow.has_arrived().then_some(())
+            })?;
+            flows.push(flow);
+        }
         let side = if self.commits.is_multiple_of(2) {
             Side::A
         } else {
@@ -258,7 +277,9 @@ impl<'a> Run<'a> {
             process.last_words(10)
         );
         self.hold(SETTLE)?;
-        self.denied.forbid(flow);
+        for flow in flows {
+            self.denied.forbid(flow);
+        }
         Ok(())
     }
 

@@ -40,6 +40,31 @@ pub(super) fn a_short_schedule(sandbox: &Sandbox) -> Result<()> {
     })
 }
 
+/// Without a witness, one node has no quorum. It must apply the rules after a takeover, and after its own reboot.
+pub(super) fn rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
+    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
+        run.commit_denial()?;
+        let active = run.await_protected()?;
+        let faults = [
+            Fault::Node(active, NodeFault::PowerCut),
+            Fault::Node(active.other(), NodeFault::Reboot),
+        ];
+        for fault in faults {
+            run.inject(fault)?;
+            run.until("the active node to report the lost quorum", LIMIT, |run| {
+                status::active(&run.statuses())
+                    .filter(|it| it.names(&["quorum"]))
+                    .map(drop)
+            })?;
+            run.await_services()?;
+            // Every sender of denied traffic tries several times.
+            run.hold(Duration::from_secs(2))?;
+        }
+        faults.into_iter().try_for_each(|it| run.repair(it))?;
+        run.recover().map(drop)
+    })
+}
+
 pub(super) fn a_dead_wan_port_moves_the_role(sandbox: &Sandbox) -> Result<()> {
     moves_the_role(sandbox, Site::new(Layout::Setup), &[DEAD_WAN])
 }

@@ -11,10 +11,11 @@ use parking_lot::Mutex;
 
 use super::clients::dhcp::{self, Dhclient};
 use super::clients::{Client, Record, datagram, tcp};
-use super::layout::{FAR, FAR6, WAN};
+use super::layout::{FAR, FAR6, PUBLISHED, WAN};
 use super::machine::SSH;
 use super::model::Need;
-use super::topology::{DESK, LanHosts, Topology};
+use super::topology::{DESK, DEVICE, LanHosts, Topology};
+use crate::gateway::run;
 
 /// The service that measures outages.
 pub(super) const UDP_FLOW: &str = "UDP flow";
@@ -120,6 +121,17 @@ impl Services {
                 &topology.internet,
                 &needs,
                 (uplink.address(1), WEB).into(),
+            )?;
+        }
+        if topology.layout.has_rules() {
+            // The desk's own connections must keep the address that it has from router advertisements.
+            let address = format!("{PUBLISHED}/128 dev {DEVICE} preferred_lft 0");
+            run(&target.desk, &format!("ip address add {address}"))?;
+            self.add_tcp(
+                "in by a firewall rule",
+                &topology.internet,
+                &[lan, Need::Ipv6Uplink],
+                (PUBLISHED, INNER_WEB).into(),
             )?;
         }
         let first = topology.first_lan()?;

@@ -21,6 +21,7 @@ use lab::process::Process;
 use lab::topology::Side;
 use types::MacAddr;
 
+use super::block_list;
 use super::layout::{FAR, FAR6, LAN, Lan, Layout, Uplink, WAN};
 use crate::gateway::run;
 
@@ -38,6 +39,7 @@ pub(super) struct Topology {
     pub(super) providers: Vec<Provider>,
     pub(super) internet: Host,
     pub(super) resolver: Dnsmasq,
+    _block_list: block_list::Server,
     _trunks: Vec<Trunk>,
 }
 
@@ -89,6 +91,7 @@ impl Topology {
                 format!("--address=/example/{FAR} --address=/#/"),
                 directory.join("resolver.out"),
             ),
+            _block_list: block_list::Server::start(&internet)?,
             switch,
             internet,
             _trunks: trunks,
