@@ -2,6 +2,7 @@
 
 mod self_signed;
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +40,7 @@ impl Certificate {
         clock: Clock,
     ) -> Result<Self, String> {
         let given = directory.join(GIVEN);
+        restrict_to_owner(&given);
         let name = format!(
             "Tandem node {}.{}",
             settings.site.node, settings.site.router
@@ -124,6 +126,7 @@ impl Certificate {
         let Some(pem) = std::fs::read(&file).ok().filter(|pem| pem != read) else {
             return;
         };
+        restrict_to_owner(file);
         *read = pem;
         match Self::of(read, (file.clone(), read.clone())) {
             Ok(next) => *self = next,
@@ -136,6 +139,21 @@ impl Certificate {
     /// SHA-256, as browsers show it.
     pub(super) fn fingerprint(&self) -> String {
         HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, &self.leaf).as_ref())
+    }
+}
+
+/// Removes the group's and other users' access to a key in the data directory, which the socket's group may enter.
+/// The target of a symbolic link is left unchanged, because other programs may use it.
+fn restrict_to_owner(file: &Path) {
+    let mode = match file.symlink_metadata() {
+        Ok(found) if found.is_file() => found.permissions().mode(),
+        Ok(_) | Err(_) => return,
+    };
+    let private = mode & !0o077;
+    if private != mode
+        && let Err(error) = std::fs::set_permissions(file, std::fs::Permissions::from_mode(private))
+    {
+        tracing::warn!(%error, file = %file.display(), "cannot restrict the API's key to its owner");
     }
 }
 

@@ -35,7 +35,7 @@ use crate::protocol::transport::Peers;
 use crate::server::grpc::{Service, adopt, bind, serve};
 use crate::store::{
     Journal, Recovered, ReopeningStore, check_marker, damaged_beside, is_beside,
-    is_marked_outdated, occupy, put_away_if_older,
+    is_marked_outdated, occupy, put_away_if_older, restrict_stores,
 };
 
 mod incarnations;
@@ -66,6 +66,7 @@ pub async fn start(
     let secured = files.map(|files| secure(files, &unborn.cluster_id, &unborn.me.name));
     let secured = secured.transpose()?;
     let occupied = occupy(&plan.data_dir)?;
+    restrict_stores(&control_store(&plan));
     check_marker(&control_store(&plan))?;
     let lives = lives(&plan, &unborn, secured.as_ref()).await?;
     // Before any life is noted: a member whose port is in use is restarted repeatedly.

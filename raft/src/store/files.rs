@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// Returns when the file's content is on the disk.
@@ -62,14 +62,30 @@ pub(super) fn create_folder(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Keeps those out of the folder who are neither its owner nor of its group, which may be meant to ask the node at its socket.
+/// Creates a directory, and any missing parent, that only its owner can enter.
+pub(super) fn create_private_folder(path: &Path) -> io::Result<()> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)
+}
+
+/// Removes the permissions of other users. The group keeps its own, which it needs to reach the API socket.
 pub(super) fn close_to_others(folder: &Path) -> io::Result<()> {
-    let mode = fs::metadata(folder)?.permissions().mode();
-    let closed = mode & !0o007;
-    if closed == mode {
+    remove_permissions(folder, 0o007)
+}
+
+/// Removes the permissions of the group and of other users.
+pub(super) fn make_private(path: &Path) -> io::Result<()> {
+    remove_permissions(path, 0o077)
+}
+
+fn remove_permissions(path: &Path, bits: u32) -> io::Result<()> {
+    let mode = fs::metadata(path)?.permissions().mode();
+    if mode & bits == 0 {
         return Ok(());
     }
-    fs::set_permissions(folder, fs::Permissions::from_mode(closed))
+    fs::set_permissions(path, fs::Permissions::from_mode(mode & !bits))
 }
 
 /// Bytes that the folder's files take up on the disk.

@@ -18,7 +18,9 @@ use std::thread;
 use std::time::Duration;
 
 use super::classify_error::{io_error, is_disk_fault};
-use super::files::{beside, close_to_others, create_folder, remove_folder, sync_name};
+use super::files::{
+    beside, close_to_others, create_folder, make_private, remove_folder, sync_name,
+};
 use crate::error::StoreError;
 
 /// Keeps every other process away from the store as long as it lives.
@@ -85,6 +87,36 @@ pub(crate) fn occupy(data_dir: &Path) -> Result<Lock, StoreError> {
     lock.ok_or_else(|| StoreError::InUse {
         path: data_dir.to_owned(),
     })
+}
+
+/// Restricts the store `path` to its owner, with every copy beside it, such as `control.damaged`.
+///
+/// A store holds the configuration's secrets, and earlier releases created it with the umask's permissions.
+/// A failure is logged, so that a member still starts on a read-only disk.
+pub(crate) fn restrict_stores(path: &Path) {
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return;
+    };
+    let warn = |path: &Path, error: io::Error| {
+        tracing::warn!(%error, path = %path.display(), "cannot restrict the store to its owner; the socket's group may be able to read secrets");
+    };
+    let entries = match fs::read_dir(parent) {
+        Ok(entries) => entries,
+        Err(error) => return warn(parent, error),
+    };
+    for entry in entries.flatten() {
+        let found = entry.file_name();
+        let suffix = found
+            .as_encoded_bytes()
+            .strip_prefix(name.as_encoded_bytes());
+        let copy = entry.path();
+        if matches!(suffix, Some([] | [b'.', ..]))
+            && copy.is_dir()
+            && let Err(error) = make_private(&copy)
+        {
+            warn(&copy, error);
+        }
+    }
 }
 
 /// Writes and syncs a file beside the store `path`. An engine would report some write errors as damage.
@@ -172,5 +204,39 @@ mod tests {
         std::fs::set_permissions(&old, std::fs::Permissions::from_mode(0o755)).unwrap();
         let _taken = occupy(&old).unwrap();
         assert_eq!(mode(&old), 0o750, "its group may ask the node");
+    }
+
+    #[test]
+    fn existing_and_quarantined_stores_are_restricted_to_their_owner() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let data = tempfile::tempdir().unwrap();
+        let expected = [
+            ("control", 0o700),
+            ("control.damaged", 0o700),
+            ("control.damaged.2", 0o700),
+            ("control.older", 0o700),
+            ("control.old", 0o700),
+            ("controller", 0o755),
+        ];
+        for (name, _) in expected {
+            let path = data.path().join(name);
+            fs::create_dir(&path).unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        restrict_stores(&data.path().join("control"));
+        for (name, mode) in expected {
+            let found = fs::metadata(data.path().join(name)).unwrap();
+            assert_eq!(found.permissions().mode() & 0o777, mode, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_new_store_is_restricted_to_its_owner() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let data = tempfile::tempdir().unwrap();
+        let path = data.path().join("control");
+        let _store = crate::store::DiskStore::open(&path, crate::plan::StoreKind::Sled).unwrap();
+        let mode = fs::metadata(&path).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o700);
     }
 }

@@ -40,7 +40,7 @@ mod watermark;
 
 pub(crate) use classify_error::{is_disk_fault, unwritable};
 pub(crate) use codec::{decode, encode};
-pub(crate) use folder::{occupy, probe};
+pub(crate) use folder::{occupy, probe, restrict_stores};
 pub use health::{NoRoom, StorageHealth};
 pub(crate) use incarnation::{
     is_marked_outdated, last_incarnation, mark_outdated, next_incarnation, note_incarnation,

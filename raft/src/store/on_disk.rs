@@ -370,7 +370,7 @@ fn build(path: &Path, kind: StoreKind, content: &[Raw], ledger: &Ledger) -> Resu
     let site = folder::building_site(path);
     let io = |source| io_error(&site, source);
     files::remove_folder(&site).map_err(io)?;
-    std::fs::create_dir_all(&site).map_err(io)?;
+    files::create_private_folder(&site).map_err(io)?;
     let records = guarded(&site, || {
         let mut engine = kind.open(&site)?;
         engine.apply(content)?;

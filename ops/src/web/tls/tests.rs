@@ -52,3 +52,15 @@ fn deleting_the_key_file_discards_the_replaced_keys_too() {
     assert_ne!(boot(directory.path(), NOW).leaf, first);
     assert_eq!(directory.path().read_dir().unwrap().count(), 2);
 }
+
+#[test]
+fn the_operators_key_is_restricted_to_its_owner() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join(GIVEN);
+    std::fs::write(&file, "a key").unwrap();
+    std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
+    let mut running = boot(directory.path(), NOW);
+    running.given.0.clone_from(&file);
+    running.follow_file();
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+}
