@@ -42,7 +42,7 @@ use crate::tcp_state::{self, Segment};
 
 pub use accounting::Share;
 pub use audit::{Held, Repair, Repaired};
-pub use eviction::Shortage;
+pub use eviction::{Opener, Shortage};
 pub use install::Installed;
 pub use migration::Moving;
 pub use offload::{EvictedFlow, OffloadUsage};

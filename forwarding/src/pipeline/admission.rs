@@ -1,6 +1,7 @@
 //! Makes room for a new session when a limit is reached. [`session::Table::victim`] chooses what to evict.
 
 use session::Shortage;
+use session::table::Opener;
 use types::{DropReason, FlowKey, SessionRecord};
 
 use super::Pipeline;
@@ -26,7 +27,8 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Ends one session in favour of `key`, and returns its record. The caller releases its mapping.
     pub(super) fn evict(&mut self, key: &FlowKey, shortage: Shortage) -> Option<SessionRecord> {
-        let slot = self.state.table.victim(key, shortage, self.env.now)?;
+        let (opener, now) = (self.opener(key), self.env.now);
+        let slot = self.state.table.victim(key, opener, shortage, now)?;
         let session = self.state.table.get(slot)?;
         let is_closed = session.is_closed();
         self.env
@@ -42,5 +44,20 @@ impl<O: Outbox> Pipeline<'_, O> {
             .session_stats
             .close(&record, why, self.env.unix_ms);
         Some(record)
+    }
+
+    /// Whether [`Pipeline::evict`] would find a session.
+    pub(super) fn can_evict(&mut self, key: &FlowKey, shortage: Shortage) -> bool {
+        let (opener, now) = (self.opener(key), self.env.now);
+        self.state.table.has_victim(key, opener, shortage, now)
+    }
+
+    /// Classifies the source of `key` by its route. The reverse path check has refused an internal source on an uplink.
+    fn opener(&self, key: &FlowKey) -> Opener {
+        if self.env.decider().is_external(key.src.ip) {
+            Opener::External
+        } else {
+            Opener::Internal
+        }
     }
 }

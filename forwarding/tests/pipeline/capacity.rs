@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use types::DropReason;
 
+use crate::support::frames::Build;
 use crate::support::{
-    Bench, LAN, SERVER, WAN, from_client, from_other_client, from_server, source_port,
+    Bench, DMZ_HOST, LAN, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, from_other_client,
+    from_server, source_port,
 };
 
 fn send(bench: &mut Bench, from: u16, to: u16) -> u16 {
@@ -82,6 +84,56 @@ fn a_flooding_host_is_refused_and_another_is_not() {
                 bench.pass(LAN, from_other_client().udp(port, 53, b"x"));
             }
         }
+    }
+}
+
+/// A node with a table of 100 sessions, of which the client has `count` established connections. Returns their outside ports.
+fn busy_client(count: u16) -> (Bench, Vec<u16>) {
+    let mut bench = Bench::edited(1, |plan| plan.limits.max_sessions = 100);
+    let ports = (0..count).map(|it| bench.handshake(10_000 + it)).collect();
+    (bench, ports)
+}
+
+/// Sends one datagram from each of 200 WAN hosts to the DMZ, and returns how many open a session.
+fn flood_from_wan(bench: &mut Bench) -> usize {
+    let is_admitted = |host: &u16| {
+        let source = format!("203.0.113.{}", 30 + host);
+        let frame = Build::new(SERVER_MAC, WAN_VIRTUAL, &source, DMZ_HOST);
+        let result = bench.receive(WAN, frame.udp(20_000, 5_000, b"x"));
+        bench.sent();
+        assert!(matches!(result, Ok(_) | Err(DropReason::SessionTableFull)));
+        result.is_ok()
+    };
+    (0..200).filter(is_admitted).count()
+}
+
+/// How many of the client's connections still carry data.
+fn surviving(bench: &mut Bench, ports: &[u16]) -> usize {
+    let is_alive = |port: &&u16| {
+        let data = from_server().tcp((443, **port), 0x10, 10, 2, b"data");
+        let result = bench.receive(WAN, data);
+        let sent = bench.sent();
+        result.is_ok() && sent.iter().any(|(port, _)| *port == LAN)
+    };
+    ports.iter().filter(is_alive).count()
+}
+
+#[test]
+fn inbound_packets_replace_unanswered_sessions_and_never_established_ones() {
+    for (established, admitted) in [(60, 200), (100, 0)] {
+        let (mut bench, ports) = busy_client(established);
+        assert_eq!(flood_from_wan(&mut bench), admitted);
+        assert_eq!(surviving(&mut bench, &ports), ports.len());
+    }
+}
+
+#[test]
+fn an_internal_host_replaces_established_sessions_only_if_none_is_unanswered() {
+    for (established, left) in [(60, 60), (100, 99)] {
+        let (mut bench, ports) = busy_client(established);
+        flood_from_wan(&mut bench);
+        bench.pass(LAN, from_other_client().udp(9_000, 53, b"x"));
+        assert_eq!(surviving(&mut bench, &ports), left);
     }
 }
 

@@ -1,8 +1,8 @@
 //! Chooses a session to evict when a new one finds no room or no port.
 //!
-//! Any host may replace a closed TCP connection (RFC 7857 §3). A host with few sessions may also replace one that was never
-//! answered, or one of a host with many: so a flood costs only its sender. A cursor circles over the table, which finds old
-//! sessions first and needs no state after a takeover.
+//! Any host may replace a closed TCP connection (RFC 7857 §3). A host with few sessions may also replace an unanswered session.
+//! If there is none and the host is internal, it may replace an established session of a host with many. A cursor circles over
+//! the table, which finds old sessions first and needs no state after a takeover.
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -18,8 +18,6 @@ const SCAN: u32 = 32_768;
 const BACKOFF: Duration = Duration::from_millis(10);
 /// Slots that are still searched for a better victim after an open TCP connection.
 const LOOKAHEAD: u32 = 256;
-/// The time after which a reply is no longer expected.
-const UNANSWERED: Duration = Duration::from_secs(3);
 
 /// What a new session lacks.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -32,9 +30,29 @@ pub enum Shortage {
     Ports(IpAddr),
 }
 
+/// Where the first packet of a new session comes from.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Opener {
+    /// A network behind the router.
+    Internal,
+    /// An uplink, where source addresses are unlimited and may be forged. Its packets never end an established session.
+    External,
+}
+
+/// The sessions that a search accepts, besides closed TCP connections.
+#[derive(Clone, Copy, Debug)]
+enum Search {
+    /// No others.
+    Closed,
+    /// Those without a reply, of any age.
+    Unanswered,
+    /// Those of heavy hosts.
+    Heavy,
+}
+
 /// Searches for different victims keep separate cursors, so that a flood neither moves nor pauses those of other hosts.
 #[derive(Debug, Default)]
-pub(super) struct Scans(Box<[[Scan; 2]; 16]>);
+pub(super) struct Scans(Box<[[Scan; 3]; 16]>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Scan {
@@ -63,14 +81,51 @@ impl Table {
     }
 
     /// The session to end so that one with `key` can open.
-    pub fn victim(&mut self, key: &FlowKey, shortage: Shortage, now: Instant) -> Option<Slot> {
-        let is_favoured = shortage != Shortage::Host && !self.is_heavy(key.src.ip);
-        let mut scan = *self.scan(key, shortage, is_favoured)?;
+    pub fn victim(
+        &mut self,
+        key: &FlowKey,
+        opener: Opener,
+        shortage: Shortage,
+        now: Instant,
+    ) -> Option<Slot> {
+        // After the size was lowered, one eviction makes no room.
+        let may_preempt =
+            shortage != Shortage::Host && !self.is_heavy(key.src.ip) && self.len() <= self.limit();
+        let searches: &[Search] = match (may_preempt, opener) {
+            (false, _) => &[Search::Closed],
+            (true, Opener::External) => &[Search::Unanswered],
+            (true, Opener::Internal) => &[Search::Unanswered, Search::Heavy],
+        };
+        searches
+            .iter()
+            .find_map(|search| self.search(*search, key, shortage, now))
+    }
+
+    /// Whether [`Table::victim`] would find a session. The next search starts where this one did.
+    pub fn has_victim(
+        &mut self,
+        key: &FlowKey,
+        opener: Opener,
+        shortage: Shortage,
+        now: Instant,
+    ) -> bool {
+        let cursors = *self.scans.0;
+        let found = self.victim(key, opener, shortage, now).is_some();
+        *self.scans.0 = cursors;
+        found
+    }
+
+    fn search(
+        &mut self,
+        search: Search,
+        key: &FlowKey,
+        shortage: Shortage,
+        now: Instant,
+    ) -> Option<Slot> {
+        let mut scan = *self.scan(key, shortage, search)?;
         if now < scan.paused_until {
             return None;
         }
-        // After the size was lowered, one eviction makes no room.
-        let may_preempt = is_favoured && self.len() <= self.limit();
         let (mut left, mut found) = (SCAN.min(self.places()), None);
         while left > 0 {
             let slot = Slot(scan.next % self.places());
@@ -79,13 +134,13 @@ impl Table {
                 continue;
             };
             let is_closed = session.is_closed();
-            if !((is_closed || may_preempt)
-                && self.owns(session.id())
-                && relieves(session, key, shortage))
-            {
-                continue;
-            }
-            if is_closed || is_unanswered(session, now) || self.is_heavy(session.context().src.ip) {
+            let is_accepted = is_closed
+                || match search {
+                    Search::Closed => false,
+                    Search::Unanswered => is_unanswered(session),
+                    Search::Heavy => self.is_heavy(session.context().src.ip),
+                };
+            if is_accepted && self.owns(session.id()) && relieves(session, key, shortage) {
                 found = Some(slot);
                 if is_closed || !matches!(session.progress(), (Some(_), true)) {
                     break;
@@ -96,19 +151,11 @@ impl Table {
         if found.is_none() {
             scan.paused_until = now + BACKOFF;
         }
-        *self.scan(key, shortage, is_favoured)? = scan;
+        *self.scan(key, shortage, search)? = scan;
         found
     }
 
-    /// Whether [`Table::victim`] would find a session. The next search starts where this one did.
-    pub fn has_victim(&mut self, key: &FlowKey, shortage: Shortage, now: Instant) -> bool {
-        let cursors = *self.scans.0;
-        let found = self.victim(key, shortage, now).is_some();
-        *self.scans.0 = cursors;
-        found
-    }
-
-    fn scan(&mut self, key: &FlowKey, shortage: Shortage, is_favoured: bool) -> Option<&mut Scan> {
+    fn scan(&mut self, key: &FlowKey, shortage: Shortage, search: Search) -> Option<&mut Scan> {
         let [hash, ..] = match shortage {
             Shortage::Table => 0,
             Shortage::Host => self.hasher.hash_one(key.src.ip),
@@ -116,10 +163,12 @@ impl Table {
         }
         .to_be_bytes();
         let index = usize::from(hash) % self.scans.0.len();
-        self.scans
-            .0
-            .get_mut(index)?
-            .get_mut(usize::from(is_favoured))
+        let [closed, unanswered, heavy] = self.scans.0.get_mut(index)?;
+        Some(match search {
+            Search::Closed => closed,
+            Search::Unanswered => unanswered,
+            Search::Heavy => heavy,
+        })
     }
 }
 
@@ -136,6 +185,7 @@ fn relieves(session: &Session, key: &FlowKey, shortage: Shortage) -> bool {
     }
 }
 
-fn is_unanswered(session: &Session, now: Instant) -> bool {
-    !session.established && !session.offloaded.is_any() && session.last_seen() + UNANSWERED <= now
+/// Whether no reply has been seen. The table does not see the replies that the fast path forwards.
+const fn is_unanswered(session: &Session) -> bool {
+    !session.established && !session.is_offloaded(Direction::Reverse)
 }
