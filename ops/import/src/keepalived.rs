@@ -11,12 +11,13 @@ mod vrrp;
 use crate::report::{Import, ImportError, NoteKind, Report};
 use crate::statement::Statement;
 
+/// The route names the uplink. With `use-learned-routes`, the service would also lead to every inner network.
 const POLICY_TEMPLATE: &str = "
 # Tandem forwards nothing without a service. Add one for each rule of the old firewall, for example:
 # config authority service internet address 0.0.0.0/0
 # config authority service internet access-policy TENANT permission allow
 # config authority router pair service-route internet service-name internet
-# config authority router pair service-route internet use-learned-routes true
+# config authority router pair service-route internet next-hop a UPLINK gateway-ip GATEWAY
 # config authority router pair node a device-interface DEVICE network-interface UPLINK source-nat true
 ";
 

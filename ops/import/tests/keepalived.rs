@@ -33,6 +33,30 @@ fn a_complete_file_is_valid_and_forwards_nothing() {
 }
 
 #[test]
+fn the_example_service_leads_only_to_the_uplink() {
+    let text = import::keepalived(GATEWAY).unwrap().configuration;
+    let valid = config::check(&text).unwrap();
+    let devices = &valid.routers()[0].nodes[0].device_interfaces;
+    let has_gateway = |it: &&config::valid::NetworkInterface| {
+        let mut addresses = it.addresses.iter();
+        addresses.any(|it| it.interface.ip.to_string().starts_with("203.0.113."))
+    };
+    let (device, uplink) = devices
+        .iter()
+        .find_map(|it| Some((it, it.network_interfaces.iter().find(has_gateway)?)))
+        .unwrap();
+    let completed = text
+        .replace("# config", "config")
+        .replace("TENANT", "eth1_30")
+        .replace("DEVICE", device.name.as_str())
+        .replace("UPLINK", uplink.name.as_str())
+        .replace("GATEWAY", "203.0.113.2");
+    let valid = config::check(&completed).unwrap();
+    let delivery = &valid.routers()[0].service_routes[0].delivery;
+    assert!(matches!(delivery, config::valid::Delivery::NextHops(_)));
+}
+
+#[test]
 fn missing_subnets_and_node_addresses_are_named() {
     for interface in ["eth0", "sync0"] {
         let text = format!(

@@ -134,6 +134,91 @@ fn a_lost_protection_needs_a_decision() {
 }
 
 #[test]
+fn a_disabled_service_route_is_omitted() {
+    let route = |state| with(&[&format!("router edge service-route tunnel enabled {state}")]);
+    assert!(
+        !route("false")
+            .configuration
+            .contains("service-route tunnel")
+    );
+    assert!(subjects(&route("false"), Dropped).contains(&"service-route tunnel"));
+    assert_eq!(route("true"), with(&[]));
+}
+
+#[test]
+fn a_target_address_becomes_the_nat_target_or_needs_a_decision() {
+    let hop = "router edge service-route out next-hop left uplink target-address";
+    let (one, other) = (format!("{hop} 203.0.113.9"), format!("{hop} 203.0.113.8"));
+    assert_contains(&with(&[&one]), &["nat-target 203.0.113.9"]);
+    for second in [
+        other.as_str(),
+        "router edge service-route out nat-target 203.0.113.8",
+        "router edge service-route out next-hop left staff gateway-ip 192.0.2.9",
+    ] {
+        assert_contains(&with(&[&one, second]), &["nat-target \"SUPPLY: "]);
+    }
+}
+
+#[test]
+fn a_lost_routing_restriction_needs_a_decision() {
+    let routing = "router edge routing default-instance";
+    let bgp = "routing-protocol bgp address-family ipv4-unicast";
+    let aggregate = format!("{bgp} aggregate-address 198.18.0.0/15 summary-only");
+    let range = "ospf 1 area 0.0.0.0 summary-range 198.18.0.0/15 advertise";
+    for (line, withheld) in [
+        (
+            "vrf red tenant-name staff",
+            "router-id \"SUPPLY: 203.0.113.1 ",
+        ),
+        (
+            &format!("{bgp} network 192.0.2.0/24 policy few"),
+            "network \"SUPPLY: 192.0.2.0/24 ",
+        ),
+        (&aggregate, "local-as \"SUPPLY: 64500 "),
+        (&format!("{aggregate} true"), "local-as \"SUPPLY: 64500 "),
+        (&format!("{range} false"), "area \"SUPPLY: 0.0.0.0 "),
+        (
+            "routing-protocol bgp neighbor 203.0.113.2 address-family ipv6-unicast afi-safi ipv6-unicast",
+            "shutdown \"SUPPLY: false ",
+        ),
+    ] {
+        let import = with(&[&format!("{routing} {line}")]);
+        assert_contains(&import, &[withheld]);
+        assert_eq!(subjects(&import, Security).len(), 1, "{line}");
+        assert!(subjects(&import, Supply).len() > VALUES.len(), "{line}");
+    }
+    for line in [format!("{aggregate} false"), format!("{range} true")] {
+        supply(&with(&[&format!("{routing} {line}")]), &VALUES);
+    }
+}
+
+#[test]
+fn a_neighbor_keeps_only_the_settings_of_its_own_family() {
+    let import = with(&[
+        &format!("{NEIGHBOR} address-family ipv6-unicast prefix-limit max-prefixes 900"),
+        &format!("{NEIGHBOR} address-family ipv4-unicast prefix-limit max-prefixes 50"),
+    ]);
+    assert_contains(&import, &["maximum-prefixes 50"]);
+    supply(&import, &VALUES);
+}
+
+#[test]
+fn a_relay_that_applies_to_some_routers_needs_a_decision() {
+    let mut lines = vec![
+        "service relay application-type dhcp-relay",
+        "service relay access-policy staff source staff",
+        "router edge service-route relay service-name relay",
+        "router edge service-route relay nat-target 198.51.100.9",
+    ];
+    assert_contains(&with(&lines), &["dhcp-relay 198.51.100.9"]);
+    lines.push("service relay applies-to router router-name other");
+    let import = with(&lines);
+    assert_contains(&import, &["dhcp-relay \"SUPPLY: 198.51.100.9 "]);
+    assert_eq!(subjects(&import, Security).len(), 1);
+    assert!(subjects(&import, Supply).len() > VALUES.len());
+}
+
+#[test]
 fn an_unsupported_value_never_becomes_a_default() {
     for line in [
         "service out access-policy staff permission reject",

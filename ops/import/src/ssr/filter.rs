@@ -4,6 +4,7 @@
 
 use std::collections::HashSet;
 
+use config::IMPORT_PLACEHOLDER;
 use config::schema::{Branch, Item, Kind};
 
 use crate::report::{NoteKind, Report};
@@ -66,6 +67,7 @@ const PROTECTIVE: &[&str] = &[
     "vrf",
     "icmp",
     "peer-connectivity",
+    "suppress",
 ];
 
 /// Values that turn a protection off.
@@ -129,7 +131,7 @@ fn normalize_keys(block: &mut Statement, schema: &Branch) {
 pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mut Report) -> bool {
     let disables =
         matches!(statement.name.as_str(), "enabled" | "activate") && statement.arg() == "false";
-    let is_lost = disables || protects(statement, is_access);
+    let is_lost = disables || hides_routes(statement) || protects(statement, is_access);
     if is_lost {
         report.note(
             NoteKind::Security,
@@ -146,6 +148,18 @@ pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mu
     is_lost
 }
 
+/// Whether a route summary keeps the routes that it covers from being announced.
+fn hides_routes(statement: &Statement) -> bool {
+    let inner = statement.body.iter().flat_map(Statement::words);
+    let words: Vec<_> = statement.words().chain(inner).collect();
+    let is_false = |leaf: &str| words.windows(2).any(|it| it == [leaf, "false"]);
+    match statement.name.as_str() {
+        "aggregate-address" => words.contains(&"summary-only") && !is_false("summary-only"),
+        "summary-range" => is_false("advertise"),
+        _ => false,
+    }
+}
+
 fn protects(statement: &Statement, is_access: bool) -> bool {
     if HARMLESS.contains(&statement.name.as_str()) {
         return false;
@@ -159,7 +173,7 @@ fn protects(statement: &Statement, is_access: bool) -> bool {
 }
 
 /// Makes `block` invalid until the user decides to use it without source line `line`. Disabling it would not
-/// be safe: the traffic of a disabled service may match a wider one. Returns false if the block has no switch.
+/// be safe: the traffic of a disabled service may match a wider one. Returns false if the block cannot hold a decision.
 pub(super) fn require_decision(block: &mut Statement, line: u32) -> bool {
     let (leaf, on, off) = match block.name.as_str() {
         "service" | "device-interface" => ("enabled", "true", "false"),
@@ -172,15 +186,32 @@ pub(super) fn require_decision(block: &mut Statement, line: u32) -> bool {
                 .push(Statement::new("capability", &[&placeholder(&what)]));
             return true;
         }
+        "service-route" => return withhold_leaf(block, "service-name", line),
+        "routing" => return withhold_leaf(block, "router-id", line),
+        "routing-protocol" => return withhold_leaf(block, "local-as", line),
+        "network" | "area" => {
+            block.args = vec![withheld(block.arg(), line)];
+            return true;
+        }
         _ => return false,
     };
     if block.value(leaf) != Some(off) {
-        block.set(
-            leaf,
-            &placeholder(&format!(
-                "{on} to use it without the protection of source line {line}"
-            )),
-        );
+        block.set(leaf, &withheld(on, line));
     }
     true
+}
+
+/// Replaces the value of `leaf` with a placeholder, in a block that has no switch. Always returns true.
+fn withhold_leaf(block: &mut Statement, leaf: &str, line: u32) -> bool {
+    let value = withheld(block.value(leaf).unwrap_or("delete this line"), line);
+    block.set(leaf, &value);
+    true
+}
+
+/// A placeholder that tells the user to write `value` once they accept the loss of source line `line`.
+pub(super) fn withheld(value: &str, line: u32) -> String {
+    let value = value.trim_start_matches(IMPORT_PLACEHOLDER);
+    placeholder(&format!(
+        "{value} to use it without the protection of source line {line}"
+    ))
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::filter::require_decision;
 use super::route_policy::Policies;
-use crate::report::Report;
+use crate::report::{NoteKind, Report};
 use crate::statement::Statement;
 
 pub(super) fn convert(router: &mut Statement, policies: &mut Policies, report: &mut Report) {
@@ -19,7 +20,7 @@ pub(super) fn convert(router: &mut Statement, policies: &mut Policies, report: &
             }
         }
         for bgp in routing.all_mut("routing-protocol") {
-            convert_bgp(bgp);
+            convert_bgp(bgp, report);
         }
         for ospf in routing.all_mut("ospf") {
             convert_ospf(ospf);
@@ -140,9 +141,10 @@ fn convert_prefix_limit(neighbor: &mut Statement) {
     }
 }
 
-fn convert_bgp(bgp: &mut Statement) {
+fn convert_bgp(bgp: &mut Statement, report: &mut Report) {
     flatten_families(bgp);
     for neighbor in bgp.all_mut("neighbor") {
+        remove_other_families(neighbor, report);
         flatten_families(neighbor);
         convert_prefix_limit(neighbor);
         for mut statement in neighbor.take("multihop").into_iter().flat_map(|it| it.body) {
@@ -153,6 +155,31 @@ fn convert_bgp(bgp: &mut Statement) {
     for network in bgp.all_mut("network") {
         network.take("network-address");
     }
+}
+
+/// Tandem exchanges the unicast routes of a neighbor's own IP version, and no others. A neighbor that the source
+/// limits to other families needs a decision.
+fn remove_other_families(neighbor: &mut Statement, report: &mut Report) {
+    let own = if neighbor.arg().contains(':') {
+        "ipv6-unicast"
+    } else {
+        "ipv4-unicast"
+    };
+    let others = neighbor.take_if("address-family", |it| it.arg() != own);
+    let Some(first) = others.first() else {
+        return;
+    };
+    if neighbor.child("address-family").is_some() {
+        return report.dropped(
+            &others,
+            "a neighbor exchanges only the unicast routes of its own IP version",
+        );
+    }
+    let message = format!("not carried over: the neighbor would exchange {own} routes instead");
+    for family in &others {
+        report.note(NoteKind::Security, family, &message);
+    }
+    require_decision(neighbor, first.line.unwrap_or_default());
 }
 
 /// Tandem derives the unicast address family from each address.

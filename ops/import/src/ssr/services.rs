@@ -1,9 +1,15 @@
-//! Converts SSR's services and service-policies.
+//! Converts SSR's services, service-routes and service-policies.
 
+use std::collections::BTreeSet;
+
+use super::filter::{report_unknown, withheld};
 use crate::report::{NoteKind, Report};
-use crate::statement::Statement;
+use crate::statement::{Statement, placeholder};
 
 pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
+    for router in authority.all_mut("router") {
+        omit_disabled_routes(router, report);
+    }
     for relay in authority.take_if("service", |it| {
         it.value("application-type") == Some("dhcp-relay")
     }) {
@@ -12,9 +18,15 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
             &relay,
             "replaced by 'dhcp-relay' on the interfaces whose tenant it names and allows",
         );
+        for restriction in relay.all("applies-to") {
+            report_unknown(restriction, true, report);
+        }
         for router in authority.all_mut("router") {
             convert_relay(&relay, router, report);
         }
+    }
+    for route in authority.all_mut("router service-route") {
+        convert_targets(route, report);
     }
     for service in authority.all_mut("service") {
         service.take_if("application-type", |it| it.arg() == "generic");
@@ -47,6 +59,46 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
     }
 }
 
+/// Tandem's service-routes have no switch. A service without a route drops its packets.
+fn omit_disabled_routes(router: &mut Statement, report: &mut Report) {
+    report.dropped(
+        &router.take_if("service-route", |it| it.value("enabled") == Some("false")),
+        "it is disabled",
+    );
+    for route in router.all_mut("service-route") {
+        route.take_if("enabled", |it| matches!(it.arg(), "" | "true"));
+    }
+}
+
+/// Turns `target-address` into `nat-target`, which applies to all next hops of the route.
+fn convert_targets(route: &mut Statement, report: &mut Report) {
+    let (mut targets, mut is_on_every_hop) = (Vec::new(), true);
+    for hop in route.all_mut("next-hop") {
+        let own = hop.take("target-address");
+        is_on_every_hop &= !own.is_empty();
+        targets.extend(own);
+    }
+    let Some(first) = targets.first() else {
+        return;
+    };
+    let all = targets.iter().chain(route.child("nat-target"));
+    let addresses: BTreeSet<_> = all.flat_map(|it| &it.args).collect();
+    let (kind, message, value) = if is_on_every_hop && addresses.len() == 1 {
+        let message = "replaced by 'nat-target' on the service-route";
+        (NoteKind::Changed, message, first.arg().to_owned())
+    } else {
+        (
+            NoteKind::Security,
+            "not carried over: a service-route has one target for all its next hops",
+            placeholder("one target-address; add a service-route for each other one"),
+        )
+    };
+    for target in &targets {
+        report.note(kind, target, message);
+    }
+    route.set("nat-target", &value);
+}
+
 fn convert_transports(parent: &mut Statement) {
     for transport in parent.all_mut("transport") {
         let number = match transport.arg() {
@@ -72,10 +124,12 @@ fn convert_relay(relay: &Statement, router: &mut Statement, report: &mut Report)
     if relay.value("enabled") == Some("false") {
         return;
     }
+    let restriction = relay.child("applies-to").and_then(|it| it.line);
     let servers: Vec<_> = deliveries
         .iter()
         .flat_map(|it| [it.all("nat-target"), it.all("next-hop target-address")].concat())
-        .map(|it| Statement::new("dhcp-relay", &[it.arg()]))
+        .map(|it| restriction.map_or_else(|| it.arg().to_owned(), |line| withheld(it.arg(), line)))
+        .map(|server| Statement::new("dhcp-relay", &[&server]))
         .collect();
     let mut allowed = relay.all("access-policy");
     allowed.retain(|it| {
