@@ -54,8 +54,9 @@ impl WebPort for Api {
             // The token is signed with the password that is checked, not with one that has replaced it meanwhile.
             let (valid, begun) = (self.view.valid(), self.view.clock.now());
             let [_, authenticator] = &self.authenticators;
+            let source = access::Source::Address(from);
             if let Err(denied) =
-                check_password(self, authenticator, 0, (user.clone(), password)).await
+                check_password(self, authenticator, source, (user.clone(), password)).await
             {
                 let is_known = valid
                     .authority()

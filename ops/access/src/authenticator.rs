@@ -1,11 +1,10 @@
 //! Authenticates callers and locks a user out after repeated wrong passwords.
 
-use std::collections::BTreeMap;
-
 use config::valid::{Access, ApiKey, User};
 use types::access::{Caller, Capability};
 use types::{Instant, Name};
 
+use crate::lockout::{Lockouts, Source};
 use crate::secret::{hash_key, is_password};
 
 /// Why authentication failed.
@@ -71,66 +70,43 @@ pub(crate) fn of_key(access: &Access, key: &ApiKey, how: &str) -> Option<Caller>
 /// Checks passwords for one node.
 #[derive(Debug, Default)]
 pub struct Authenticator {
-    /// Wrong passwords in a row, and when the last one came; of configured users only.
-    failures: BTreeMap<Name, (u16, Instant)>,
+    lockouts: Lockouts,
 }
 
 impl Authenticator {
-    /// Who the account `uid` is that shows a user's name and password. It computes for some tens of milliseconds.
+    /// Checks a user's name and password that came from `source`. Hashing takes some tens of milliseconds.
     pub fn admit(
         &mut self,
         access: &Access,
-        uid: u32,
+        source: Source,
         (name, password): (&str, &str),
         now: Instant,
     ) -> Result<Caller, Denied> {
-        let user = access
-            .users
-            .iter()
-            .find(|user| user.name.as_str() == name)
-            .ok_or(Denied::Password)?;
-        self.check(access, user, password, now)?;
-        Ok(caller(user, &format!("uid {uid}")))
-    }
-
-    /// Whether the user of that `name` had been wrong too often when a password was last checked.
-    pub fn is_locked_out(&self, access: &Access, name: &str) -> bool {
-        let failures = self.failures.get(&Name::from(name));
-        failures.is_some_and(|(wrong, _)| *wrong >= access.password_policy.deny)
-    }
-
-    fn check(
-        &mut self,
-        access: &Access,
-        user: &User,
-        password: &str,
-        now: Instant,
-    ) -> Result<(), Denied> {
-        let policy = access.password_policy;
-        self.failures
-            .retain(|_, (_, last)| now.saturating_since(*last) < policy.unlock_time);
-        let (wrong, last) = self.failures.get(&user.name).copied().unwrap_or((0, now));
-        if wrong >= policy.deny {
-            let seconds = policy
-                .unlock_time
-                .saturating_sub(now.saturating_since(last))
-                .as_secs();
+        let user = find_user(access, name).ok_or(Denied::Password)?;
+        if let Some(left) = self.lockouts.remaining(access, user, source, now) {
             return Err(Denied::LockedOut {
                 user: user.name.clone(),
-                seconds,
+                seconds: left.as_secs(),
             });
         }
-        if user
-            .password_hash
-            .as_ref()
-            .is_some_and(|hash| is_password(password, &hash.0))
-        {
-            self.failures.remove(&user.name);
-            return Ok(());
+        let hash = user.password_hash.as_ref();
+        if !hash.is_some_and(|hash| is_password(password, &hash.0)) {
+            self.lockouts.fail(access, user, source, now);
+            return Err(Denied::Password);
         }
-        self.failures.insert(user.name.clone(), (wrong + 1, now));
-        Err(Denied::Password)
+        self.lockouts.succeed(user, source);
+        Ok(caller(user, &source.to_string()))
     }
+
+    /// Whether the user called `name` is locked out at `source`.
+    pub fn is_locked_out(&self, access: &Access, name: &str, source: Source, now: Instant) -> bool {
+        find_user(access, name)
+            .is_some_and(|user| self.lockouts.remaining(access, user, source, now).is_some())
+    }
+}
+
+fn find_user<'a>(access: &'a Access, name: &str) -> Option<&'a User> {
+    access.users.iter().find(|user| user.name.as_str() == name)
 }
 
 pub(crate) fn caller(user: &User, how: &str) -> Caller {
@@ -232,7 +208,7 @@ pub(crate) mod tests {
         let mut admit = |second, password: &str| {
             door.admit(
                 &team,
-                7,
+                Source::Account(7),
                 ("ann", password),
                 Instant::START + Duration::from_secs(second),
             )

@@ -10,8 +10,10 @@
 
 mod authenticator;
 mod bearer;
+mod lockout;
 mod secret;
 
 pub use authenticator::{Authenticator, Denied, recognize};
 pub use bearer::Realm;
+pub use lockout::Source;
 pub use secret::{hash_password, new_key};
