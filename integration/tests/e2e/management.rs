@@ -24,6 +24,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(reports::a_switchover_is_no_outage_and_both_nodes_show_it),
     case!(reports::pasted_lines_are_accepted_and_their_impact_is_counted),
     case!(reports::a_configuration_near_the_size_limit_can_be_edited).slow(),
+    case!(reports::control_characters_of_comments_are_escaped),
     case!(commits::of_two_operators_one_wins_and_the_other_loses_nothing),
     case!(commits::what_is_not_confirmed_is_rolled_back_by_whichever_node_is_left),
     case!(commits::a_node_that_is_killed_among_200_commits_has_all_or_none_of_each).slow(),

@@ -9,6 +9,8 @@ use std::time::Duration;
 use config::text_file::ReadError;
 use serde_json::json;
 
+use crate::render::printable;
+
 /// The node answered that it could not do what was asked, or a file is not valid.
 pub const EXIT_COMMAND: u8 = 1;
 /// No node answered. (2 is a usage error; clap says that.)
@@ -288,10 +290,10 @@ impl Failure {
 
     /// Says it on standard error, and to programs on standard output.
     pub(crate) fn say(&self, json: bool) {
-        eprintln!("tandem: {self}");
+        eprintln!("tandem: {}", printable(&self.to_string()));
         if json {
             // If nobody can read it, there is nobody left to tell.
-            let _gone = writeln!(io::stdout(), "{}", self.object());
+            let _gone = writeln!(io::stdout(), "{}", printable(&self.object().to_string()));
         }
     }
 

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::regular_file::text_of;
+use crate::render::printable;
 
 /// The arguments of `tandem import`.
 #[derive(Args, Clone, Debug)]
@@ -69,9 +70,13 @@ fn convert(args: &ImportArgs) -> Result<(), Failure> {
         };
         let notes: Vec<_> = import.notes.iter().map(note).collect();
         let object = json!({ "configuration": import.configuration, "valid": import.is_valid(), "notes": notes });
-        return Ok(writeln!(io::stdout(), "{object}")?);
+        return Ok(writeln!(
+            io::stdout(),
+            "{}",
+            printable(&object.to_string())
+        )?);
     }
-    io::stdout().write_all(import.configuration.as_bytes())?;
+    io::stdout().write_all(printable(&import.configuration).as_bytes())?;
     let mut err = io::stderr().lock();
     for note in &import.notes {
         writeln!(err, "{note}")?;

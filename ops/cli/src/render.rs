@@ -2,12 +2,14 @@
 
 mod block;
 mod fit;
+mod printable;
 mod size;
 mod table;
 mod time;
 
 pub(crate) use block::block;
 pub(crate) use fit::fit;
+pub(crate) use printable::printable;
 pub(crate) use size::size;
 pub(crate) use table::{Table, render};
 pub use time::date_line;

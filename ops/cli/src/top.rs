@@ -21,6 +21,7 @@ use serde::Serialize;
 use crate::args::DEFAULT_SOCKET;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::render::printable;
 use crate::shell::Raw;
 use crate::show::{Page, print, status};
 
@@ -219,7 +220,7 @@ impl Screen {
                 cursor::MoveTo(0, row),
                 terminal::Clear(ClearType::CurrentLine)
             )?;
-            out.write_all(line.as_bytes())?;
+            out.write_all(printable(line).as_bytes())?;
         }
         queue!(out, terminal::Clear(ClearType::FromCursorDown))?;
         out.flush()

@@ -120,3 +120,20 @@ pub(crate) fn a_configuration_near_the_size_limit_can_be_edited(sandbox: &Sandbo
         .did("Configuration 3 is committed")?;
     Ok(())
 }
+
+pub(super) fn control_characters_of_comments_are_escaped(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let text = pair.with_tenant("late")? + "# before\u{1b}[2J\u{9b}1m\u{7}after\n";
+    pair.commit(active, &text)?.did("is committed")?;
+    for command in [
+        &["show", "config"][..],
+        &["show", "config", "--json"],
+        &["shell", "show config"],
+    ] {
+        let shown = pair.tell(active, command)?;
+        shown.did(r"# before\u001b[2J\u009b1m\u0007after")?;
+        let is_control = |it: char| it.is_control() && it != '\n';
+        ensure!(!shown.text.contains(is_control), "{:?}", shown.text);
+    }
+    Ok(())
+}

@@ -18,8 +18,8 @@ use super::Shell;
 use super::complete::CompletionContext;
 use super::line::Line;
 use crate::failure::Failure;
-use crate::render::fit;
-use crate::show::{CLEAR, Page, print};
+use crate::render::{fit, printable};
+use crate::show::{Page, clear_screen, print};
 
 const MENU: &str = "completions";
 /// Lines that are remembered from one session to the next.
@@ -75,18 +75,13 @@ async fn answer(shell: &mut Shell, text: &str) -> Result<(), Failure> {
 
 /// Follows `text` again and again, also while the node does not answer.
 pub(super) async fn repeat(shell: &mut Shell, text: &str, pause: Duration) -> Result<(), Failure> {
-    let clear = if io::stdout().is_terminal() {
-        CLEAR
-    } else {
-        ""
-    };
     loop {
         tokio::time::sleep(pause).await;
-        let Page { out, err } = shell.execute(text).await.page;
-        print(&Page {
-            out: format!("{clear}{out}"),
-            err,
-        })?;
+        let page = shell.execute(text).await.page;
+        if io::stdout().is_terminal() {
+            clear_screen()?;
+        }
+        print(&page)?;
     }
 }
 
@@ -114,7 +109,7 @@ fn page(page: &Page) -> Result<(), Failure> {
         .unwrap_or((80, 24));
     let screen = usize::from(rows) - 1;
     let (mut room, mut out) = (screen, io::stdout());
-    for line in fit(&page.out, columns.into()).lines() {
+    for line in fit(&printable(&page.out), columns.into()).lines() {
         let height = line.chars().count().div_ceil(columns.into()).max(1);
         if height > room {
             write!(out, "-- More: Space, Enter, or q --")?;

@@ -1,0 +1,55 @@
+//! Escapes the characters with which stored text could control the operator's terminal.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+/// Replaces control characters and bidirectional overrides with `\uXXXX`, which JSON reads as the same character.
+///
+/// Tabs and line ends stay. Other ASCII white space becomes a space, so that a configuration keeps its words.
+pub(crate) fn printable(text: &str) -> Cow<'_, str> {
+    if !text.contains(is_unsafe) {
+        return Cow::Borrowed(text);
+    }
+    let (mut out, mut letters) = (String::with_capacity(text.len()), text.chars().peekable());
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\r' if letters.peek() == Some(&'\n') => out.push(letter),
+            '\r' | '\u{b}' | '\u{c}' => out.push(' '),
+            _ if is_unsafe(letter) => {
+                let _infallible = write!(out, "\\u{:04x}", u32::from(letter));
+            }
+            _ => out.push(letter),
+        }
+    }
+    Cow::Owned(out)
+}
+
+fn is_unsafe(letter: char) -> bool {
+    letter.is_control() && !matches!(letter, '\t' | '\n')
+        || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn controls_are_escaped_and_other_text_stays() {
+        assert_eq!(printable("größe\t1\r\n"), "größe\t1\r\n");
+        assert_eq!(
+            printable("# \u{1b}[2J\u{9b}1m\u{7}\u{7f}\u{202e}a\rb\n"),
+            "# \\u001b[2J\\u009b1m\\u0007\\u007f\\u202ea b\n"
+        );
+    }
+
+    #[test]
+    fn json_keeps_its_values() {
+        for letter in ('\0'..='\u{a0}').chain(['\u{202e}']) {
+            let value = format!("\\{letter}");
+            let json = serde_json::to_string(&value).unwrap();
+            let shown = printable(&json);
+            assert!(!shown.contains(char::is_control), "{shown:?}");
+            assert_eq!(serde_json::from_str::<String>(&shown).unwrap(), value);
+        }
+    }
+}
