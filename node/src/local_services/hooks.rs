@@ -3,13 +3,14 @@
 //! Changes are not queued. After a group's hooks have run, they run again if its role then differs.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use config::bootstrap::{Hook, HookRole};
 use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, User};
 use runtime::Shutdown;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
@@ -18,6 +19,11 @@ use super::context::{Context, Status, ticker};
 
 /// For all remaining hooks of a stopping node; less than the time that its tasks get.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Changes the user of a hook. Doing that in this process would need `fork`, which copies the node's page tables
+/// and delays its threads during a takeover.
+const SETPRIV: &str = "/usr/bin/setpriv";
+/// The search path of a hook that has its own user.
+const MINIMAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Returns at shutdown, after the standby hooks.
 pub(super) async fn run(
@@ -120,7 +126,10 @@ fn report(status: &watch::Sender<Status>, group: &str, errors: &[String]) {
 }
 
 async fn execute(hook: &Hook, environment: [(&str, &str); 3]) -> anyhow::Result<()> {
-    let mut command = Command::new(&hook.program);
+    let mut command = match &hook.user {
+        Some(name) => command_as(&find_user(name).await?, &hook.program),
+        None => Command::new(&hook.program),
+    };
     command
         .args(&hook.arguments)
         .envs(environment)
@@ -132,6 +141,32 @@ async fn execute(hook: &Hook, environment: [(&str, &str); 3]) -> anyhow::Result<
     let exit = exit.map_err(|_| anyhow!("killed after {} ms", hook.timeout.as_millis()))??;
     ensure!(exit.success(), "{exit}");
     Ok(())
+}
+
+async fn find_user(name: &str) -> anyhow::Result<User> {
+    let owned = name.to_owned();
+    // The password database may be on the network.
+    let found = tokio::task::spawn_blocking(move || User::from_name(&owned)).await?;
+    found
+        .with_context(|| format!("cannot look up the user {name}"))?
+        .with_context(|| format!("there is no user {name}"))
+}
+
+/// Runs `program` with the IDs and groups of `user`, and without the node's capabilities and environment.
+fn command_as(user: &User, program: &Path) -> Command {
+    let mut command = Command::new(SETPRIV);
+    command
+        .arg(format!("--reuid={}", user.uid))
+        .arg(format!("--regid={}", user.gid))
+        .args(["--init-groups", "--inh-caps=-all", "--no-new-privs", "--"])
+        .arg(program)
+        .current_dir("/")
+        .env_clear()
+        .env("PATH", MINIMAL_PATH)
+        .env("HOME", &user.dir)
+        .env("USER", &user.name)
+        .env("LOGNAME", &user.name);
+    command
 }
 
 /// Kills an unfinished hook and its children. The children of a finished hook keep running.

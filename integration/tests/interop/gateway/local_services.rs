@@ -14,7 +14,9 @@ use lab::topology::Side;
 
 use super::run;
 use crate::TANDEM;
-use hooks::hooks_run_in_order_and_never_delay_a_takeover;
+use hooks::{
+    a_hook_with_a_user_inherits_no_privileges, hooks_run_in_order_and_never_delay_a_takeover,
+};
 use host_service::{only_the_access_policy_opens_a_port, ssh_and_the_web_page_follow_the_role};
 use slaac::slaac_hosts_on_a_trunk_keep_their_router;
 use wireguard::the_wireguard_recipe_survives_a_node_failure;
@@ -24,6 +26,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(slaac_hosts_on_a_trunk_keep_their_router),
     case!(ssh_and_the_web_page_follow_the_role),
     case!(only_the_access_policy_opens_a_port),
+    case!(a_hook_with_a_user_inherits_no_privileges),
     case!(hooks_run_in_order_and_never_delay_a_takeover),
 ];
 

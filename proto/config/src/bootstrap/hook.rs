@@ -26,6 +26,8 @@ pub struct Hook {
     pub group: Option<Name>,
     /// When it is killed.
     pub timeout: Duration,
+    /// The account that it runs as, with a minimal environment; `None` for the node's user and environment.
+    pub user: Option<String>,
 }
 
 /// A role, as hooks see it.
@@ -67,6 +69,7 @@ fn hook(mut table: Table<'_>, file: &mut File<'_>) -> Option<Hook> {
         .then(|| part::name(&mut table, file, "group"))
         .flatten();
     let timeout = table.integer(file, "timeout-ms");
+    let user = user(&mut table, file);
     table.finish(file);
     if let Some(given) = timeout
         .as_ref()
@@ -109,5 +112,17 @@ fn hook(mut table: Table<'_>, file: &mut File<'_>) -> Option<Hook> {
         timeout: Duration::from_millis(
             timeout.map_or(DEFAULT_TIMEOUT_MS, |it| it.value.unsigned_abs()),
         ),
+        user,
     })
+}
+
+/// Checks only the form of the name. The node looks the account up when the hook runs.
+fn user(table: &mut Table<'_>, file: &mut File<'_>) -> Option<String> {
+    let given = table.text(file, "user")?;
+    let is_separator = |it: char| it.is_control() || it.is_whitespace() || it == ':';
+    if !(1..=255).contains(&given.value.len()) || given.value.contains(is_separator) {
+        let next = "write the name of a local account, such as user = \"nobody\"";
+        file.object(&given, Fault::new("it is not a user name", next));
+    }
+    Some(given.value.to_owned())
 }

@@ -10,6 +10,12 @@ fn a_hook_needs_an_absolute_program_and_a_bounded_timeout() {
         ["$HOME; x"]
     );
     for (keys, path, reason) in [
+        ("command = ['/x']\nuser = ''", "hook[1].user", "user name"),
+        (
+            "command = ['/x']\nuser = 'a:b'",
+            "hook[1].user",
+            "user name",
+        ),
         ("command = []", "hook[1].command", "no program"),
         ("command = ['echo']", "hook[1].command[1]", "absolute"),
         (

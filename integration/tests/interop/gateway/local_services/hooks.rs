@@ -1,6 +1,6 @@
 //! Role-change hooks.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{bulk, tcp_pair};
 use integration::wait;
 use lab::cluster::Member;
@@ -62,4 +62,37 @@ pub(super) fn hooks_run_in_order_and_never_delay_a_takeover(sandbox: &Sandbox) -
     has_run(active, ACTIVE)?;
     pair.terminate(Member::Node(standby))?;
     has_run(standby, &[ACTIVE, STANDBY].concat())
+}
+
+/// Each hook appends its user, groups, capability sets and variable names to a file.
+const HOOKS_WITH_USERS: &str = r#"
+[[hook]]
+user = "nobody"
+role = "active"
+command = ["/bin/sh", "-c", '''echo $(id -un) $(id -Gn) $(awk '/^Cap(Inh|Prm|Eff|Amb)/ { print $2 ~ /^0+$/ }' /proc/$$/status) $(tr '\0' '\n' </proc/$$/environ | cut -d= -f1 | sort) >>/run/{node}''']
+[[hook]]
+user = "no-such-account"
+role = "active"
+command = ["/bin/sh", "-c", "echo ran >>/run/{node}"]
+"#;
+
+pub(super) fn a_hook_with_a_user_inherits_no_privileges(sandbox: &Sandbox) -> Result<()> {
+    private_run_directory()?;
+    let nobody = nix::unistd::User::from_name("nobody")?.context("no user nobody")?;
+    let mut can_change_user = true;
+    for side in Side::BOTH {
+        let log = format!("/run/{}", side.name());
+        std::fs::write(&log, "")?;
+        // A sandbox that was started without root has only one user.
+        can_change_user &= nix::unistd::chown(log.as_str(), Some(nobody.uid), None).is_ok();
+    }
+    let (pair, active) = start(sandbox, HOOKS_WITH_USERS, "")?;
+    let alarms = pair.alarmed(active, "hook-failed")?.concat();
+    ensure!(alarms.contains("no user no-such-account"), "{alarms}");
+    let log = std::fs::read_to_string(format!("/run/{}", active.name()))?;
+    let expected =
+        "nobody nogroup 1 1 1 1 HOME LOGNAME PATH TANDEM_GROUP TANDEM_NODE TANDEM_ROLE USER\n";
+    ensure!(log.replace(expected, "").is_empty(), "{log}");
+    ensure!(log.is_empty() != can_change_user, "{alarms}");
+    Ok(())
 }
