@@ -1,6 +1,7 @@
 //! `tandem doctor`: checks this machine and prints a fix for each problem. It changes nothing.
 
 mod clocks;
+mod closed_ports;
 mod daemons;
 mod devices;
 mod drivers;
@@ -55,6 +56,7 @@ pub(crate) async fn run(args: DoctorArgs) -> ExitCode {
         kernel::check(&mut report.check("kernel"));
         privileges::check(&site, node, &mut report.check("privileges"));
         let devices = devices::check(&site, &mut report.check("devices")).await;
+        closed_ports::check(&site, &mut report.check("closed-ports"));
         drivers::check(&devices, &mut report).await;
         managers::check(&devices, &mut report.check("network-managers")).await;
         daemons::check_frr(&site, &mut report.check("frr"));

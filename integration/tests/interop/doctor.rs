@@ -15,6 +15,7 @@ use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
     case!(the_printed_commands_repair_device_faults),
+    case!(ports_are_open_until_the_sysctl_file_applies),
     case!(each_host_fault_is_reported_with_a_fix),
     case!(a_running_pair_reports_a_blocked_virtual_mac),
 ];
@@ -134,6 +135,26 @@ fn the_printed_commands_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
         ensure!(fix(&repaired, finding).is_err(), "{repaired}");
     }
     Ok(())
+}
+
+fn ports_are_open_until_the_sysctl_file_applies(sandbox: &Sandbox) -> Result<()> {
+    const OPEN_NOW: &str = "warning closed-ports lan0 is open";
+    const OPEN_AT_BOOT: &str = "warning closed-ports open from boot";
+    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    let before = report(&pair, "")?;
+    fix(&before, OPEN_NOW)?;
+    ensure!(fix(&before, OPEN_AT_BOOT)?.starts_with("start the node"));
+
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    pair.ready()?;
+    pair.terminate(Member::Node(Side::A))?;
+    let rebooted = report(&pair, "sysctl -qw net.ipv6.conf.lan0.disable_ipv6=0")?;
+    fix(&rebooted, OPEN_NOW)?;
+    let link = fix(&rebooted, OPEN_AT_BOOT)?.replace("/etc/sysctl.d", "/run/sysctl.d");
+    let boot = format!("mkdir /run/sysctl.d; {link}; sysctl -qp /run/sysctl.d/99-tandem.conf");
+    fix(&report(&pair, &boot)?, "ok closed-ports").map(drop)
 }
 
 fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {

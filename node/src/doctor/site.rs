@@ -14,6 +14,8 @@ const DEFAULT_FILE: &str = "/etc/tandem/node.toml";
 
 #[derive(Default)]
 pub(super) struct Site {
+    /// The path of `node.toml`, if it could be read.
+    pub(super) file: Option<PathBuf>,
     pub(super) bootstrap: Option<Bootstrap>,
     pub(super) router: Option<Router>,
     pub(super) node: Option<Node>,
@@ -59,7 +61,7 @@ impl Site {
             site.load_router(&bootstrap, check);
         }
         check.otherwise_ok(format!("{} is valid", file.display()));
-        site.bootstrap = Some(bootstrap);
+        (site.file, site.bootstrap) = (Some(file), Some(bootstrap));
         site
     }
 

@@ -5,6 +5,7 @@
 //! is touched. An interface for which that cannot be made to hold is out of service until it can,
 //! with the device, address or path in the reason.
 
+mod closed;
 mod ethtool;
 mod features;
 mod lookup;
@@ -21,6 +22,7 @@ use types::MacAddr;
 
 use crate::model::plan::InterfacePlan;
 
+pub use closed::{closing_sysctls, is_used_by_host};
 pub(crate) use ethtool::receive_queues;
 pub use ethtool::{Driver, driver, speed};
 pub(crate) use saved::restore;
@@ -163,7 +165,7 @@ pub(crate) fn has_vlans(device: &str) -> bool {
 }
 
 /// Flags of a device now; all false when it is gone.
-pub(crate) fn link_state(device: &str) -> LinkState {
+pub fn link_state(device: &str) -> LinkState {
     let flags = lookup::flags(device).unwrap_or(InterfaceFlags::empty());
     LinkState {
         admin_up: flags.contains(InterfaceFlags::IFF_UP),

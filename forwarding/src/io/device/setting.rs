@@ -22,10 +22,11 @@ pub(super) const INHERITED: [Setting; 3] = [
     Setting::Sysctl("ipv6", "disable_ipv6", "1"),
     Setting::Sysctl("ipv6", "forwarding", "0"),
 ];
+/// The kernel answers ARP for no address.
+pub(super) const NO_ARP: Setting = Setting::Sysctl("ipv4", "arp_ignore", "8");
 /// The other settings of every data-plane device.
 pub(super) const ALWAYS: [Setting; 7] = [
-    // 8: no reply for any address.
-    Setting::Sysctl("ipv4", "arp_ignore", "8"),
+    NO_ARP,
     // The kernel sees received frames too, and would deliver those for its own addresses without any access policy.
     Setting::Sysctl("ipv4", "rp_filter", "1"),
     Setting::Sysctl("ipv4", "accept_redirects", "0"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::setting::{INHERITED, NO_GRO, Setting};
-use super::{apply, lookup, saved};
+use super::{apply, closed, lookup, saved};
 use crate::model::plan::Plan;
 
 /// The state of the periodic check.
@@ -11,6 +11,8 @@ use crate::model::plan::Plan;
 pub(crate) struct Upkeep {
     /// Selects the device whose sysctls the next run checks.
     turn: usize,
+    /// The disabled devices of the last run's plan.
+    disabled: Vec<String>,
     /// The indexes of the devices that carry SVR paths.
     peering: BTreeSet<u32>,
 }
@@ -18,27 +20,38 @@ pub(crate) struct Upkeep {
 impl Upkeep {
     /// Restores the devices that `plan` does not name, and corrects the others.
     pub(crate) fn run(&mut self, plan: &Plan) {
-        let is_planned = |device: &String| plan.interfaces.iter().any(|it| it.device == *device);
-        let (planned, released): (Vec<_>, Vec<_>) =
-            saved::devices().into_iter().partition(is_planned);
-        for device in released {
+        let mut planned: BTreeSet<_> = plan.interfaces.iter().map(|it| &it.device).collect();
+        planned.extend(&plan.disabled_devices);
+        for device in saved::devices().iter().filter(|it| !planned.contains(it)) {
             tracing::info!(
                 device,
                 "restoring the settings of a device that left the configuration"
             );
-            saved::restore(&device, Setting::all());
+            saved::restore(device, Setting::all());
+        }
+
+        let is_new_plan = self.disabled != plan.disabled_devices;
+        if is_new_plan {
+            self.disabled.clone_from(&plan.disabled_devices);
+            for device in self
+                .disabled
+                .iter()
+                .filter(|it| closed::is_used_by_host(it))
+            {
+                tracing::warn!(
+                    device,
+                    "a disabled device has a kernel address, so it stays open to the host"
+                );
+            }
         }
 
         // A host-wide write changes all devices, so one is enough as a sample.
         self.turn = (self.turn + 1) % planned.len().max(1);
-        let is_overwritten = |device: &String| {
-            INHERITED
-                .iter()
-                .any(|it| it.read(device).is_ok_and(|value| value != it.wanted()))
-        };
-        if planned.get(self.turn).is_some_and(is_overwritten) {
-            for device in planned.iter().filter(|it| is_overwritten(it)) {
-                if saved::apply(device, &INHERITED).is_empty() {
+        let sample = planned.iter().nth(self.turn);
+        if is_new_plan || sample.is_some_and(|it| self.must_close(it)) {
+            for device in planned.iter().filter(|it| self.must_close(it)) {
+                let was_closed = closed::was_closed(device);
+                if saved::apply(device, &closed::settings()).is_empty() && was_closed {
                     tracing::warn!(
                         device,
                         "kernel forwarding or IPv6 was enabled on the device; disabled it again"
@@ -62,5 +75,17 @@ impl Upkeep {
                 apply(&interface.device, &NO_GRO);
             }
         }
+    }
+
+    /// Whether a device of the plan is open to the host and must not be. An enabled device is first closed when it is
+    /// taken into service.
+    fn must_close(&self, device: &str) -> bool {
+        if closed::was_closed(device) {
+            let is_overwritten = |it: &Setting| it.read(device).is_ok_and(|now| now != it.wanted());
+            return INHERITED.iter().any(is_overwritten);
+        }
+        self.disabled.iter().any(|it| it == device)
+            && lookup::device(device).is_ok()
+            && !closed::is_used_by_host(device)
     }
 }

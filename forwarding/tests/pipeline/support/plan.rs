@@ -27,6 +27,7 @@ pub(crate) fn plan_with(node: NodeId, workers: usize, enforcement: TransportEnfo
         port: PortKind::Raw,
         fast_path: None,
         interfaces: interfaces(),
+        disabled_devices: Vec::new(),
         policy: Arc::new(policy(enforcement)),
         fib: Arc::new(routes(&[])),
         peers: Arc::default(),

@@ -75,6 +75,7 @@ pub(super) fn plan(node: NodeId, seed: u64, workers: usize) -> Plan {
         port: PortKind::Raw,
         fast_path: None,
         interfaces: interfaces(),
+        disabled_devices: Vec::new(),
         policy: Arc::new(session::Policy::new(policy())),
         fib: Arc::new(routes()),
         peers: Arc::default(),

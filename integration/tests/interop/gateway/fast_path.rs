@@ -17,6 +17,7 @@ use crate::TANDEM;
 pub(crate) const CASES: &[Case] = &[
     case!(large_frames_stay_in_the_kernel_across_a_failover),
     case!(flows_from_xdp_pass_through_a_shaper),
+    case!(a_disabled_port_stays_closed),
     case!(device_settings_are_enforced_and_restored),
 ];
 
@@ -205,4 +206,82 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
     )?
     .did("is committed")?;
     wait::until_true("the original settings", || Ok(settings(host)? == original))
+}
+
+fn a_disabled_port_stays_closed(sandbox: &Sandbox) -> Result<()> {
+    const NODE: &str = "router pair node b device-interface";
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let file = pair.home(Member::Node(Side::B)).join("node.sysctl");
+    let has_state = |pair: &Pair, device: &str, is_closed: bool| {
+        wait::until_true(&format!("{device} closed: {is_closed}"), || {
+            let host = &pair.network.node(Side::B).host;
+            let line = format!("-net/ipv6/conf/{device}/disable_ipv6 = 1\n");
+            let found = [
+                sysctl(host, &format!("ipv4/conf/{device}/arp_ignore"))? == "8\n",
+                sysctl(host, &format!("ipv6/conf/{device}/disable_ipv6"))? == "1\n",
+                std::fs::read_to_string(&file)?.contains(&line),
+            ];
+            Ok(found == [is_closed; 3])
+        })
+    };
+    let create = |pair: &Pair, device: &str| {
+        let host = &pair.network.node(Side::B).host;
+        host.set("ipv6.conf.default.disable_ipv6", "0")?;
+        run(host, &format!("ip link add {device} up type veth"))
+    };
+    for device in ["dmz0", "own4", "own6"] {
+        create(&pair, device)?;
+    }
+    let host = &pair.network.node(Side::B).host;
+    run(host, "ip address add 198.19.7.1/24 dev own4")?;
+    run(host, "ip address add 2001:db8:7::1/64 dev own6")?;
+    pair.configure(
+        Side::B,
+        &[
+            &format!("{NODE} dmz interface-name dmz0"),
+            &format!("{NODE} dmz network-interface dmz global-id 9"),
+            &format!("{NODE} dmz network-interface dmz address 198.51.100.1 prefix-length 24"),
+        ],
+    )?;
+    has_state(&pair, "dmz0", true)?;
+
+    let edit = |pair: &Pair, lines: &[String]| {
+        let mut words = vec!["shell"];
+        words.extend(lines.iter().map(String::as_str).chain(["commit"]));
+        pair.tell(Side::B, &words)
+    };
+    let mut lines = vec![format!("config authority {NODE} dmz enabled false")];
+    for (id, device) in [(10, "own4"), (11, "own6"), (12, "late0")] {
+        let network = format!("network-interface {device}");
+        let settings = [
+            format!("interface-name {device}"),
+            "enabled false".to_owned(),
+            format!("{network} global-id {id}"),
+            format!("{network} address 198.19.{id}.1 prefix-length 24"),
+        ];
+        lines.extend(settings.map(|it| format!("config authority {NODE} {device} {it}")));
+    }
+    edit(&pair, &lines)?.did("is committed")?;
+    // The node has run its periodic check with this configuration once the late device is closed.
+    create(&pair, "late0")?;
+    for (device, is_closed) in [
+        ("late0", true),
+        ("dmz0", true),
+        ("own4", false),
+        ("own6", false),
+    ] {
+        has_state(&pair, device, is_closed)?;
+    }
+
+    pair.terminate(Member::Node(Side::B))?;
+    run(&pair.network.node(Side::B).host, "ip link delete late0")?;
+    create(&pair, "late0")?;
+    pair.start(Member::Node(Side::B))?;
+    pair.ready()?;
+    has_state(&pair, "late0", true)?;
+    has_state(&pair, "dmz0", true)?;
+
+    edit(&pair, &[format!("delete config authority {NODE} dmz")])?
+        .did("Linux takes back dmz0 of node b")?;
+    has_state(&pair, "dmz0", false)
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::Valid;
-use config::valid::{Router, SessionRecovery};
+use config::valid::{Node, Router, SessionRecovery};
 use types::Name;
 use types::retention::MAX_SERIES;
 use types::stat::Family;
@@ -39,6 +39,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
             listed(&interfaces)
         ));
     }
+    sentences.extend(released_devices(ctx, old, new));
     let routes = changed([old, new].map(|it| it.static_routes.iter()), |it| {
         it.prefix.to_string()
     });
@@ -69,6 +70,35 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
         sentences.extend(unchecked_peers(ctx, new));
     }
     sentences
+}
+
+/// Warns about the devices that leave the configuration, and so get the kernel's IP stack back.
+///
+/// This node cannot see whether a device of the other node is up, so it lists them all.
+fn released_devices(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
+    let devices = |node: &Node| -> BTreeSet<String> {
+        let ports = node.device_interfaces.iter();
+        let ports = ports.filter(|it| it.host_device.is_none());
+        let names = ports.map(|it| &it.interface_name);
+        names.chain(&node.disabled_devices).cloned().collect()
+    };
+    let mut released = BTreeSet::new();
+    for node in &old.nodes {
+        let Some(next) = new.nodes.iter().find(|it| it.name == node.name) else {
+            continue;
+        };
+        let is_local = node.name.as_str() == ctx.site.node;
+        for device in devices(node).difference(&devices(next)) {
+            if !is_local || forwarding::link_state(device).admin_up {
+                released.insert(format!("{device} of node {}", node.name));
+            }
+        }
+    }
+    (!released.is_empty()).then(|| format!(
+        "Warning: Linux takes back {}. While such a device is up, hosts on its link can reach the node's own \
+         services, such as ssh. Set it down, or keep its device-interface with 'enabled false'.",
+        listed(&released)
+    ))
 }
 
 /// Those of `router` that would be sent no health check.

@@ -14,22 +14,35 @@ pub(crate) const NAME: &str = "running.conf";
 const RETRY: Duration = Duration::from_secs(30);
 
 /// Writes it whenever another one is in force, until the node stops.
-pub(crate) async fn keep(data_directory: PathBuf, mut running: watch::Receiver<Running>) {
-    let path = data_directory.join(NAME);
+pub(crate) async fn keep(data_directory: PathBuf, running: watch::Receiver<Running>) {
+    let file = (data_directory.join(NAME), files::Readers::Owner);
+    let what = "the copy of the running configuration";
+    keep_file(file, what, running, |it| it.record.text.clone()).await;
+}
+
+/// Keeps a file equal to what `render` makes of the running configuration. `what` names the file in the log.
+pub(crate) async fn keep_file(
+    (path, readers): (PathBuf, files::Readers),
+    what: &str,
+    mut running: watch::Receiver<Running>,
+    render: impl Fn(&Running) -> String,
+) {
     let mut has_failed = false;
     loop {
-        let record = running.borrow_and_update().record.clone();
-        let is_there = std::fs::read(&path).is_ok_and(|bytes| bytes == record.text.as_bytes());
+        let current = running.borrow_and_update().clone();
+        let text = render(&current);
+        drop(current);
+        let is_there = std::fs::read(&path).is_ok_and(|bytes| bytes == text.as_bytes());
         let written = if is_there {
             Ok(())
         } else {
-            files::replace(&path, &record.text, files::Readers::Owner)
+            files::replace(&path, &text, readers)
         };
         if let Err(error) = &written
             && !has_failed
         {
             // Said once: it is tried again for ever.
-            tracing::warn!(%error, "cannot write the copy of the running configuration");
+            tracing::warn!(%error, "cannot write {what}");
         }
         has_failed = written.is_err();
         let changed = running.changed();

@@ -2,7 +2,7 @@
 //!
 //! Invalid values are omitted; they have already been reported.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -12,9 +12,9 @@ use crate::problem::Problem;
 use crate::schema::Leaf;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
-    ADDRESS, DEVICE_ENABLED, DEVICE_INTERFACE, DEVICE_TYPE, GATEWAY, GLOBAL_ID, IP_ADDRESS,
-    NETWORK_INTERFACE, PREFIX_LENGTH, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP, VRRP_ENABLED,
-    VRRP_VLAN,
+    ADDRESS, DEVICE_ENABLED, DEVICE_INTERFACE, DEVICE_TYPE, GATEWAY, GLOBAL_ID, INTERFACE_NAME,
+    IP_ADDRESS, NETWORK_INTERFACE, PREFIX_LENGTH, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP,
+    VRRP_ENABLED, VRRP_VLAN,
 };
 use crate::schema::node::NODE;
 use crate::schema::router::ROUTER;
@@ -191,6 +191,17 @@ impl<'a> Router<'a> {
 }
 
 impl<'a> Node<'a> {
+    /// The Linux devices that only disabled device-interfaces name, sorted. A disabled host interface has none.
+    pub(super) fn disabled_devices(&self) -> Vec<String> {
+        let name = |block: &Block| block.peek::<String>(&INTERFACE_NAME);
+        let ports = self.block.blocks(&DEVICE_INTERFACE);
+        let mut names: BTreeSet<_> = ports.filter(|it| !is_host(it)).filter_map(name).collect();
+        for enabled in self.devices.iter().filter_map(|it| name(it.block)) {
+            names.remove(&enabled);
+        }
+        names.into_iter().collect()
+    }
+
     pub(super) fn interfaces(&self) -> impl Iterator<Item = &Interface<'a>> {
         self.devices.iter().flat_map(|device| &device.interfaces)
     }
