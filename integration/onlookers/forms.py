@@ -50,9 +50,14 @@ def vlan(page):
 
 def rule(page):
     visit(page, "Rules")
-    add(page, "rule", {"service": "internet", "source": "guest", "permission": "allow"})
+    expect(row(page, "Rules", "tenant lan").first).to_contain_text("allow")
+    add(page, "access policy", {"service": "internet", "source": "guest", "permission": "allow"})
+    expect(section(page, "Candidate")).to_contain_text("guest gains")
+    add(page, "port set", {"name": "mail", "port": "25, 465"})
+    add(page, "firewall rule", {"number": "10", "destination-port": "mail", "protocol": "tcp", "action": "reject"})
     shoot(page, "rules")
     commit(page)
+    expect(row(page, "Rules", "port mail")).to_contain_text("reject")
     lab.until("a connection from the VLAN", lambda: source_seen(GUEST, SERVER_IP) == WAN_IP)
 
 

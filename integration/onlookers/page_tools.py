@@ -83,9 +83,11 @@ def dhcp(page):
 
 def warnings(page):
     visit(page, "Services")
+    add(page, "service", {"name": "printer", "address": "192.0.2.9"})
+    expect(row(page, "Service routes", "printer")).to_contain_text("routing table")
     add(page, "service", {"name": "partner", "address": "198.51.100.0/25, 198.51.100.128/26"})
     visit(page, "Rules")
-    add(page, "rule", {"service": "partner", "source": "lan"})
+    add(page, "access policy", {"service": "partner", "source": "lan"})
     visit(page, "Services")
     expect(section(page, "Candidate")).not_to_contain_text("no service-route")
     press(row(page, "Service routes", "partner"), "Delete")
@@ -140,7 +142,7 @@ def mirrored_node(page):
 
 def troubleshooting(page):
     visit(page, "Rules")
-    press(row(page, "Rules", "guest"), "Edit…")
+    press(row(page, "Access policies", "guest"), "Edit…")
     fill(page, {"permission": "deny"})
     close(page)
     visit(page, "Troubleshoot")

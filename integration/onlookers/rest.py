@@ -20,7 +20,7 @@ ONLY = {
     ("POST", "/config/preview"): READ,
     **{("POST", it): {"admin"} for it in ["/capture", "/capture/read", "/service-ping"]},
     ("POST", "/system/support-bundle"): READ,
-    **{it: READ for it in [("POST", "/trace"), ("GET", "/services"), ("GET", "/tenants")]},
+    **{it: READ for it in [("POST", "/trace"), ("GET", "/firewall"), ("GET", "/services"), ("GET", "/tenants")]},
     **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
     **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace"]},
     **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket"]},

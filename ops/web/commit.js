@@ -5,6 +5,9 @@ import { closer, dialog, field, form, h, table, tell } from "./dom.js";
 
 export const changes = (list) => table({ Change: (it) => h("code", it.line), Disturbs: "disturbs" }, list, "No differences.");
 
+/** Who gains and who loses access. An older node sends no such list. */
+export const accessChanges = (lines) => lines?.length > 0 && h("div.bounded", table({ Access: (it) => it }, lines));
+
 /** `change` is {text}, {edits} or {rollback}, made from the revision `base`; `done` is called when it is committed. */
 export async function commit(base, change, done) {
   const send = async (more) => {
@@ -26,6 +29,7 @@ export async function commit(base, change, done) {
   const box = dialog(
     `Commit on revision ${base}`,
     changes(preview.changes),
+    accessChanges(preview.access),
     [...(preview.warnings ?? []), ...preview.impact, ...preview.after_restart, preview.unchecked].map((it) => it && h("p.warn", it)),
     form(
       go,

@@ -62,6 +62,7 @@ stamped!(
     TraceReply,
     EventsReply,
     FibReply,
+    FirewallReply,
     HaDriftReply,
     HaExplainReply,
     HaHistoryReply,

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use config::Valid;
-use config::bootstrap::{FastPathChoice, PortChoice};
 use forwarding::Routing;
 use forwarding::model::plan::Topology;
 use ops::{Answer, ApiError, DropFilter, NameFilter, SessionFilter, TracedFlow};
 use proto::ops::{
-    DeleteSessionsReply, RecentDropsReply, ServicesReply, SessionRecordsReply, TenantsReply,
-    TraceReply,
+    DeleteSessionsReply, FirewallReply, RecentDropsReply, ServicesReply, SessionRecordsReply,
+    TenantsReply, TraceReply,
 };
 use routing::DependentRoute;
 use types::MacAddr;
 
 use super::Api;
+use super::configure::commit::run_blocking;
 use super::configure::proposal::edited;
 use super::request::sessions::delete_sessions;
 use crate::plan;
@@ -22,6 +22,7 @@ use crate::plan::forwarding::Process;
 use crate::plan::redundancy::Grouping;
 use crate::plan::routes::Intent;
 use crate::status::NodeView;
+use crate::status::firewall::answer_firewall;
 use crate::status::flows::{
     answer_recent_drops, answer_services, answer_session_records, answer_tenants,
 };
@@ -57,6 +58,11 @@ impl ops::FlowsPort for Api {
         Box::pin(async move { answer_services(&self.view, &filter) })
     }
 
+    fn firewall(&self, limit: usize) -> Answer<'_, FirewallReply> {
+        let view = self.view.clone();
+        Box::pin(run_blocking(move || answer_firewall(&view, limit)))
+    }
+
     fn tenants(&self, filter: NameFilter) -> Answer<'_, TenantsReply> {
         Box::pin(async move { answer_tenants(&self.view, &filter) })
     }
@@ -90,22 +96,22 @@ fn validate(ctx: &NodeView, candidate: Option<&str>, edits: &[String]) -> Result
 }
 
 /// Combines `valid` with the learned routes and the state of next hops.
-fn compile(ctx: &NodeView, valid: &Valid) -> Result<(Arc<Topology>, Arc<Routing>), ApiError> {
+pub(crate) fn compile(
+    ctx: &NodeView,
+    valid: &Valid,
+) -> Result<(Arc<Topology>, Arc<Routing>), ApiError> {
     let located = plan::locate(valid, &ctx.site.router, &ctx.site.node);
     let (router, node) = located.map_err(|error| ApiError::Refused {
         reason: error.to_string(),
     })?;
-    // Threads, sockets and MAC addresses have no part in the decision.
+    let fetched = Arc::clone(&ctx.running.borrow().fetched);
     let process = Process {
         node: ctx.site.id,
-        seed: 0,
-        cores: 1,
-        port: PortChoice::Raw,
-        fast_path: FastPathChoice::Off,
+        ..Process::OFFLINE
     };
     let (plan, _) = plan::forwarding::compile(
         (process, &Grouping::of(router, node)),
-        valid.authority(),
+        (valid.authority(), &fetched),
         router,
         node,
     );

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{Authenticator, Denied};
+use access::{Authenticator, Denied, Source};
 use alarms::{Note, Topic};
 use ops::{Answer, ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 use proto::ops::{
@@ -52,7 +52,8 @@ impl ManagementPort for Api {
                     let [authenticator, _] = &self.authenticators;
                     (
                         what,
-                        check_password(self, authenticator, uid, (user, password)).await,
+                        check_password(self, authenticator, Source::Account(uid), (user, password))
+                            .await,
                     )
                 }
             };
@@ -120,8 +121,8 @@ impl ManagementPort for Api {
     }
 
     fn preview(&self, request: PreviewConfigRequest) -> Answer<'_, PreviewConfigReply> {
-        let state = self.view.cluster.control.state();
-        Box::pin(run_blocking(move || preview_config(&state, request)))
+        let view = self.view.clone();
+        Box::pin(run_blocking(move || preview_config(&view, request)))
     }
 
     fn config_schema(&self) -> ConfigSchemaReply {
@@ -187,17 +188,21 @@ pub(super) fn audit_rate_limited(
 pub(super) async fn check_password(
     ctx: &Api,
     authenticator: &Arc<Mutex<Authenticator>>,
-    uid: u32,
+    source: Source,
     (user, password): (String, String),
 ) -> Result<Caller, ApiError> {
     let (owned, mut authenticator) = (ctx.clone(), Arc::clone(authenticator).lock_owned().await);
     run_blocking(move || {
         let valid = owned.view.valid();
         let access = &valid.authority().access;
-        let admitted = authenticator.admit(access, uid, (&user, &password), owned.view.clock.now());
-        if admitted == Err(Denied::Password) && authenticator.is_locked_out(access, &user) {
+        let now = owned.view.clock.now();
+        let admitted = authenticator.admit(access, source, (&user, &password), now);
+        if admitted == Err(Denied::Password)
+            && authenticator.is_locked_out(access, &user, source, now)
+        {
             let seconds = access.password_policy.unlock_time.as_secs();
-            owned.audit_stray(&user, &format!("is locked out for {seconds} s"), None);
+            let what = format!("is locked out for {seconds} s from {source}");
+            owned.audit_stray(&user, &what, None);
         }
         admitted.map_err(|why| denied(&why))
     })

@@ -1,7 +1,9 @@
 //! `tandem trace`: asks the data plane about a flow, and explains its answer.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use config::valid::Router;
 use forwarding::Routing;
 use forwarding::model::plan::Topology;
 use forwarding::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
@@ -45,7 +47,7 @@ pub(crate) async fn trace(
         reason: trace.drop.map(|it| it.to_string()),
         explanation: trace.drop.map_or_else(
             || explain_delivery(&trace),
-            |it| explain_drop(&trace, &key, it),
+            |it| explain_drop(ctx, &trace, &key, it),
         ),
         is_candidate,
         protocol: key.protocol.to_string(),
@@ -63,7 +65,7 @@ pub(crate) async fn trace(
         nat_source: trace.nat_source.map(|it| it.to_string()),
         nat_destination: trace.nat_destination.map(|it| it.to_string()),
         session: trace.session.map(|it| it.to_string()),
-        notes: notes(&trace, is_candidate),
+        notes: notes(ctx, &trace, is_candidate),
         ..TraceReply::default()
     })
 }
@@ -125,24 +127,28 @@ fn explain_delivery(trace: &Trace) -> String {
     clippy::wildcard_enum_match_arm,
     reason = "the help text explains the other reasons"
 )]
-fn explain_drop(trace: &Trace, key: &FlowKey, reason: DropReason) -> String {
+fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason) -> String {
     let [service, rule, ingress, egress] =
         [&trace.service, &trace.rule, &trace.ingress, &trace.egress].map(|it| text(it.as_ref()));
     let (tenant, FlowKey { src, dst, protocol }) =
         (trace.tenant.as_ref().map_or("<global>", Name::as_str), key);
     match reason {
-        DropReason::AccessDenied => {
-            let allowing: Vec<_> = trace.allowing_rules.iter().map(Name::as_str).collect();
-            let allowing = if allowing.is_empty() {
-                "none".to_owned()
-            } else {
-                allowing.join(", ")
-            };
-            format!(
-                "Service {service} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {allowing}.",
-                src.ip
-            )
+        DropReason::AccessDenied => format!(
+            "Service {service} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {}.",
+            src.ip,
+            allowing_rules(trace)
+        ),
+        DropReason::FirewallDropped => {
+            format!("The first matching rule is '{rule}'. The sender gets no reply.")
         }
+        DropReason::FirewallRejected => format!(
+            "The first matching rule is '{rule}'. The sender gets a TCP reset or an ICMP error."
+        ),
+        DropReason::InnerDestination => explain_inner_destination(ctx, trace, dst.ip),
+        DropReason::UnsolicitedInbound if trace.is_local && protocol.is_icmp() => format!(
+            "{} is an inner address of the router. It answers on the uplink {ingress} only if a firewall rule allows that.",
+            dst.ip
+        ),
         DropReason::NoService | DropReason::UnsolicitedInbound if trace.is_local => {
             format!(
                 "No host-service or port forward serves {protocol} {dst}, an address of the router."
@@ -180,8 +186,63 @@ fn explain_drop(trace: &Trace, key: &FlowKey, reason: DropReason) -> String {
     }
 }
 
-fn notes(trace: &Trace, is_candidate: bool) -> Vec<String> {
+fn allowing_rules(trace: &Trace) -> String {
+    let rules: Vec<_> = trace.allowing_rules.iter().map(Name::as_str).collect();
+    if rules.is_empty() {
+        "none".to_owned()
+    } else {
+        rules.join(", ")
+    }
+}
+
+fn explain_inner_destination(ctx: &NodeView, trace: &Trace, destination: IpAddr) -> String {
+    format!(
+        "{destination} is in an inner network, and service {} would send the packet to an uplink.\nTo connect the networks, \
+         add a firewall rule with 'ingress-interface {}', 'destination {}' and 'action allow'.",
+        text(trace.service.as_ref()),
+        text(trace.ingress.as_ref()),
+        network_of(ctx, destination)
+    )
+}
+
+/// The `destination` of a rule for the connected network of `address`, or else for the address alone.
+fn network_of(ctx: &NodeView, address: IpAddr) -> String {
+    let valid = ctx.valid();
+    let router = valid.router(&ctx.site.router).into_iter();
+    let connected = router.flat_map(Router::all_interfaces).find(|it| {
+        let mut subnets = it.addresses.iter().filter_map(|it| it.interface.subnet());
+        subnets.any(|it| it.contains(&address))
+    });
+    connected.map_or_else(|| address.to_string(), |it| format!("subnet:{}", it.name))
+}
+
+fn notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String> {
+    let policy = ctx.data_plane.flows().policy();
+    let mut rules = policy.firewall().rules().iter();
+    let is_limited =
+        rules.any(|it| it.limit.is_some() && Some(&it.label.text) == trace.rule.as_ref());
+    let is_unserved = matches!(
+        trace.drop,
+        Some(
+            DropReason::HostServiceDenied | DropReason::NoService | DropReason::UnsolicitedInbound
+        )
+    );
     let notes = [
+        (
+            trace
+                .service
+                .as_ref()
+                .is_some_and(|it| it.as_str() == "<firewall>"),
+            "No service delivers the flow. The rule allows it, and it follows the FIB.",
+        ),
+        (
+            is_limited && !is_candidate && trace.drop.is_none(),
+            "The rule has a rate-limit, which was not tested. 'show firewall' counts its drops.",
+        ),
+        (
+            trace.is_local && trace.rule.is_some() && is_unserved,
+            "The rule allows the flow, but only a host-service on the ingress interface opens a port.",
+        ),
         (
             trace.is_standby,
             "This node is standby for the flow. Ask the active node about NAT ports and next hops.",

@@ -201,6 +201,12 @@ Examples:
   tandem show peers
   tandem show peers --json | jq '.paths[] | select(.status != \"up\")'")]
     Peers(ShowOptions),
+    /// Show the effective policy in order of evaluation, with hit counts.
+    #[command(after_help = "\
+Examples:
+  tandem show firewall --rows all
+  tandem show firewall --json | jq '.rules[] | select(.hits == 0)'")]
+    Firewall(ShowOptions),
     /// Show services and their access rules, with hit counts.
     #[command(
         after_help = "Examples:\n  tandem show service\n  tandem show service web --node all"
@@ -300,6 +306,7 @@ impl ShowCommand {
             | Self::Pim(options)
             | Self::Mroute(options)
             | Self::Peers(options)
+            | Self::Firewall(options)
             | Self::ServicePath(options)
             | Self::Platform(options)
             | Self::Processors(options)
@@ -433,6 +440,7 @@ Exit status:
 
 Examples:
   tandem validate site.conf
+  tandem validate site.conf --against old.conf
   tandem validate /etc/tandem/node.toml
   tandem validate site.conf --json | jq '.problems[].path'"
 )]
@@ -440,6 +448,9 @@ pub struct ValidateArgs {
     /// The file to check.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
+    /// Also show who gains and who loses access, compared with this configuration.
+    #[arg(long, value_name = "OLD_FILE")]
+    pub against: Option<PathBuf>,
     /// Print one JSON object with the result, the problem counts and up to 1000 problems.
     #[arg(long)]
     pub json: bool,

@@ -3,14 +3,15 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use config::Problems;
+use config::{Problem, Problems};
 use proto::ops::{
-    CommitConfigReply, CommitConfigRequest, CompareConfigRequest, ConfirmConfigRequest,
+    CommitConfigReply, CommitConfigRequest, CompareConfigReply, CompareConfigRequest,
+    ConfirmConfigRequest, PreviewConfigRequest, ShowConfigCommittedRequest,
 };
 use serde_json::{Value, json};
 use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 
-use crate::args::{CommitArgs, CommitOptions, ConfigureCommand};
+use crate::args::{CommitArgs, CommitOptions, ConfigureCommand, RequestOptions};
 use crate::client::Client;
 use crate::failure::{EXIT_COMMAND, EXIT_STALE, Failure};
 use crate::regular_file::configuration_in;
@@ -18,7 +19,7 @@ use crate::render::millis;
 use crate::show::{Page, print};
 use crate::stopwatch::with_progress;
 use crate::validate;
-use crate::view::{View, ViewOptions};
+use crate::view::{View, ViewOptions, access_changes};
 
 /// Output and exit status of a `configure` command.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -53,12 +54,16 @@ pub async fn configure(command: &ConfigureCommand) -> Result<Committed, Failure>
                 how,
             )
             .await?;
-            return told(
+            let mut done = told(
                 &reply,
                 "the rollback",
                 how,
                 "Check `tandem show config history` for the new rollback number",
-            );
+            )?;
+            if !options.json {
+                done.page.err += &other_warnings(&reply, &[]);
+            }
+            return Ok(done);
         }
         ConfigureCommand::Confirm(_) => {
             let confirming = client.await?.manage(|mut node| async move {
@@ -78,11 +83,96 @@ pub async fn configure(command: &ConfigureCommand) -> Result<Committed, Failure>
                 .await?
                 .manage(|mut node| async move { node.compare_config(request).await })
                 .await?;
-            Page::of(&reply, options.json)?
+            let access = Box::pin(access_between(&reply, options)).await;
+            with_access(Page::of(&reply, options.json)?, access, options.json)?
         }
         ConfigureCommand::Schema(_) => Page::from(format!("{:#}\n", config::json::schema())),
     };
     Ok(Committed { exit: 0, page })
+}
+
+/// The access difference between the revisions of `compared`, from a preview of the new one.
+async fn access_between(
+    compared: &CompareConfigReply,
+    options: &RequestOptions,
+) -> Result<Vec<String>, Failure> {
+    if compared.old == 0 || compared.changes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let client = Client::connect(&options.socket, options.node.as_deref()).await?;
+    let newest = client
+        .manage(|mut node| async move {
+            node.show_config_committed(ShowConfigCommittedRequest {})
+                .await
+        })
+        .await?;
+    let mut request = PreviewConfigRequest {
+        base: Some(compared.old),
+        ..PreviewConfigRequest::default()
+    };
+    if newest.revision == compared.new {
+        request.text = Some(newest.text);
+    } else {
+        let lines = compared
+            .changes
+            .iter()
+            .map(|it| config::secrets::pretend(&it.line));
+        request.edits = lines.map(|it| it.trim_end().to_owned()).collect();
+    }
+    preview_access(request, options).await
+}
+
+/// Asks the node who gains and who loses access by a candidate.
+pub(crate) async fn preview_access(
+    mut request: PreviewConfigRequest,
+    options: &RequestOptions,
+) -> Result<Vec<String>, Failure> {
+    request.text = request
+        .text
+        .map(|it| config::storable(it, ClusterVersion::NEWEST));
+    let client = Client::connect(&options.socket, options.node.as_deref()).await?;
+    let reply = client
+        .manage(|mut node| async move { node.preview_config(request).await })
+        .await?;
+    let error = reply.problems.iter().find(|it| it.severity == "error");
+    match error.filter(|_| reply.access.is_empty()) {
+        Some(it) => Err(Failure::Cannot(format!("{}: {}", it.path, it.reason))),
+        None => Ok(reply.access),
+    }
+}
+
+/// Adds the access difference to the output of `compare`. In text, it is a comment, so that the output can be pasted.
+pub(crate) fn with_access(
+    mut page: Page,
+    access: Result<Vec<String>, Failure>,
+    json: bool,
+) -> Result<Page, Failure> {
+    match access {
+        Ok(access) if json => {
+            let mut object: serde_json::Map<String, Value> = serde_json::from_str(&page.out)?;
+            object.insert("access".to_owned(), access.into());
+            page.out = serde_json::to_string(&object)? + "\n";
+        }
+        Ok(access) => page.out += &access_changes(&access, "# "),
+        Err(failure) => page.err = format!("The access difference is unknown: {failure}\n"),
+    }
+    Ok(page)
+}
+
+/// The node's warnings that the client's own validation has not found, one on each line.
+pub(crate) fn other_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
+    // The node's copy of the text has other line numbers.
+    let placeless = |it: &Problem| {
+        Problem {
+            at: None,
+            ..it.clone()
+        }
+        .to_string()
+    };
+    let known: Vec<_> = known.iter().map(placeless).collect();
+    let warnings = reply.warnings.iter();
+    let warnings = warnings.filter(|it| !known.iter().any(|known| it.ends_with(known)));
+    warnings.flat_map(|it| [it, "\n"]).collect()
 }
 
 /// The word of the API for a commit that came too late.
@@ -118,6 +208,7 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<Committed,
         if problems.warnings() > 0 {
             done.page.err = validate::people(file, true, &problems);
         }
+        done.page.err += &other_warnings(&reply, problems.listed());
     }
     Ok(done)
 }

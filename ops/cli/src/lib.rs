@@ -71,4 +71,4 @@ pub use setup::{SetupArgs, run_setup};
 pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell, with_dashes};
 pub use show::{Page, run_show, show};
 pub use top::{TopArgs, run_top, top_once};
-pub use validate::{Inspect, Verdict, run_validate, validate};
+pub use validate::{Inspect, Review, Verdict, run_validate, validate};

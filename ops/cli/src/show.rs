@@ -18,7 +18,7 @@ use proto::ops::{
 use crate::args::{HaView, RibPart, SessionsArgs, ShowCommand, SystemView, UtilizationView};
 use crate::client::Client;
 use crate::failure::{EXIT_PARTIAL, Failure};
-use crate::render::fit;
+use crate::render::{fit, printable};
 use crate::stopwatch::Stopwatch;
 use crate::view::{
     self, Part, View, ViewOptions, alarm_events, alarms, bgp_summary, catalog, events, explained,
@@ -26,7 +26,7 @@ use crate::view::{
 };
 
 /// Moves the cursor home and clears the screen, so that a watched page stays in its place.
-pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
+const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// A command's output, by stream.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -274,6 +274,9 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
         ShowCommand::Interfaces(_) => ask!(show_interfaces, ShowInterfacesRequest {}),
         ShowCommand::Peers(_) => ask!(show_peers, ShowPeersRequest {}),
         ShowCommand::ServicePath(_) => ask!(show_service_paths, ShowServicePathsRequest {}),
+        ShowCommand::Firewall(_) => {
+            ask!(flows: show_firewall, proto::ops::ShowFirewallRequest::default(), |it| it)
+        }
         ShowCommand::Service(args) => {
             let request = proto::ops::ShowServicesRequest {
                 limit: 0,
@@ -353,11 +356,10 @@ async fn watch(command: &ShowCommand, pause: Duration) -> Result<(), Failure> {
     loop {
         match show(command).await {
             Ok(page) => {
-                let start = if clears { CLEAR } else { "" };
-                print(&Page {
-                    out: format!("{start}{}", page.out),
-                    err: page.err,
-                })?;
+                if clears {
+                    clear_screen()?;
+                }
+                print(&page)?;
             }
             Err(failure) => failure.say(command.options().json),
         }
@@ -397,16 +399,22 @@ fn page<V: View>(reply: &V, command: &ShowCommand, stopwatch: &Stopwatch) -> Res
     })
 }
 
-/// Writes a page to its streams.
+/// Clears the terminal when the next page is printed.
+pub(crate) fn clear_screen() -> io::Result<()> {
+    io::stdout().write_all(CLEAR.as_bytes())
+}
+
+/// Writes a page to its streams, with control characters escaped.
 pub(crate) fn print(page: &Page) -> Result<(), Failure> {
+    let (text, remarks) = (printable(&page.out), printable(&page.err));
     let mut out = io::stdout().lock();
     let screen = out.is_terminal().then(crossterm::terminal::size);
     let columns = screen.and_then(Result::ok).map(|(columns, _)| columns);
     match columns.filter(|columns| *columns > 0) {
-        Some(columns) => out.write_all(fit(&page.out, columns.into()).as_bytes())?,
-        None => out.write_all(page.out.as_bytes())?,
+        Some(columns) => out.write_all(fit(&text, columns.into()).as_bytes())?,
+        None => out.write_all(text.as_bytes())?,
     }
     out.flush()?;
-    io::stderr().lock().write_all(page.err.as_bytes())?;
+    io::stderr().lock().write_all(remarks.as_bytes())?;
     Ok(())
 }

@@ -5,13 +5,14 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use config::text_file::MAX_BOOTSTRAP_BYTES;
-use config::{Bootstrap, Problem, Problems, Severity};
+use config::{Bootstrap, Problem, Problems, Severity, Valid};
 use serde::Serialize;
 
 use crate::args::ValidateArgs;
 use crate::failure::{EXIT_COMMAND, Failure};
 use crate::regular_file::{configuration_in, configuration_text, text_of};
 use crate::show::{Page, print};
+use crate::view::access_changes;
 
 /// Most problems that people are shown: more than anybody mends before asking again.
 const MOST_SHOWN: usize = 100;
@@ -28,9 +29,12 @@ pub struct Verdict {
 /// Finds what is wrong with the files that a node.toml names besides the configuration: who runs a node can tell.
 pub type Inspect = fn(&Bootstrap) -> Vec<Problem>;
 
+/// Analyses the policy of a configuration. Returns the access difference from an older one, and the problems.
+pub type Review = fn(Option<&Valid>, &Valid) -> (Vec<String>, Vec<Problem>);
+
 /// Runs `tandem validate FILE` and says how it went.
-pub fn run_validate(args: &ValidateArgs, inspect: Inspect) -> ExitCode {
-    let printed = validate(args, inspect).and_then(|verdict| {
+pub fn run_validate(args: &ValidateArgs, inspect: Inspect, review: Review) -> ExitCode {
+    let printed = validate(args, inspect, review).and_then(|verdict| {
         print(&verdict.page)?;
         Ok(if verdict.valid {
             ExitCode::SUCCESS
@@ -42,13 +46,36 @@ pub fn run_validate(args: &ValidateArgs, inspect: Inspect) -> ExitCode {
 }
 
 /// Checks the file and returns what to print.
-pub fn validate(args: &ValidateArgs, inspect: Inspect) -> Result<Verdict, Failure> {
+pub fn validate(args: &ValidateArgs, inspect: Inspect, review: Review) -> Result<Verdict, Failure> {
     let file = &args.file;
-    let (valid, problems) = check(file, inspect)?;
+    let is_bootstrap = file
+        .extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
+    let (problems, access) = match &args.against {
+        None if is_bootstrap => (check_bootstrap(file, inspect)?, None),
+        Some(_) if is_bootstrap => {
+            let reason = "--against compares two configurations, and a node.toml is not one";
+            return Err(Failure::Cannot(reason.to_owned()));
+        }
+        against => {
+            let old = against.as_deref().map(old_configuration).transpose()?;
+            check_configuration(&configuration_in(file)?, old.as_ref(), review)
+        }
+    };
+    let valid = problems.errors() == 0;
     let out = if args.json {
-        serde_json::to_string(&json(file, valid, &problems))? + "\n"
+        let report = Report {
+            access,
+            ..json(file, valid, &problems)
+        };
+        serde_json::to_string(&report)? + "\n"
     } else {
-        people(file, valid, &problems)
+        let access = match access.as_deref() {
+            None => String::new(),
+            Some([]) => "\nAccess does not change.\n".to_owned(),
+            Some(lines) => format!("\n{}", access_changes(lines, "")),
+        };
+        people(file, valid, &problems) + &access
     };
     Ok(Verdict {
         valid,
@@ -59,49 +86,54 @@ pub fn validate(args: &ValidateArgs, inspect: Inspect) -> Result<Verdict, Failur
     })
 }
 
-/// Whether the file can be used, and what is wrong or doubtful in it.
-fn check(file: &Path, inspect: Inspect) -> Result<(bool, Problems), Failure> {
-    let unreadable = |cause| Failure::Unreadable {
+fn check_bootstrap(file: &Path, inspect: Inspect) -> Result<Problems, Failure> {
+    let text = text_of(file, MAX_BOOTSTRAP_BYTES).map_err(|cause| Failure::Unreadable {
         path: file.to_owned(),
         cause,
-    };
-    let problems = if file
-        .extension()
-        .is_some_and(|it| it.eq_ignore_ascii_case("toml"))
-    {
-        let text = text_of(file, MAX_BOOTSTRAP_BYTES).map_err(unreadable)?;
-        let folder = file.parent().unwrap_or(Path::new(""));
-        Problems::from(match config::bootstrap::read(&text) {
-            Ok(bootstrap) => {
-                let bootstrap = bootstrap.rooted_in(folder);
-                [check_together(&bootstrap), inspect(&bootstrap)].concat()
-            }
-            Err(problems) => problems,
-        })
-    } else {
-        check_configuration(&configuration_in(file)?)
-    };
-    Ok((problems.errors() == 0, problems))
+    })?;
+    let folder = file.parent().unwrap_or(Path::new(""));
+    Ok(Problems::from(match config::bootstrap::read(&text) {
+        Ok(bootstrap) => {
+            let bootstrap = bootstrap.rooted_in(folder);
+            [check_together(&bootstrap), inspect(&bootstrap)].concat()
+        }
+        Err(problems) => problems,
+    }))
 }
 
-fn check_configuration(text: &str) -> Problems {
-    let completed = config::secrets::pretend(text);
-    let (valid, problems) = config::examine(&completed);
-    if valid.is_none() || !text.contains(config::secrets::HIDDEN) || config::check(text).is_ok() {
-        return problems;
+fn old_configuration(file: &Path) -> Result<Valid, Failure> {
+    config::check(&config::secrets::pretend(&configuration_in(file)?)).map_err(|_| {
+        let file = file.display();
+        Failure::Cannot(format!(
+            "cannot compare with {file}, which is not valid: see `tandem validate {file}`"
+        ))
+    })
+}
+
+/// The problems of `text` and, if it can be compared with `old`, the access difference.
+fn check_configuration(
+    text: &str,
+    old: Option<&Valid>,
+    review: Review,
+) -> (Problems, Option<Vec<String>>) {
+    let (valid, problems) = config::examine(&config::secrets::pretend(text));
+    let Some(valid) = valid else {
+        return (problems, None);
+    };
+    let (access, mut found) = review(old, &valid);
+    if text.contains(config::secrets::HIDDEN) && config::check(text).is_err() {
+        found.push(Problem {
+            severity: Severity::Warning,
+            at: None,
+            path: "authority".to_owned(),
+            value: None,
+            reason:
+                "its secrets are hidden, so it can be committed only to the cluster that it came from"
+                    .to_owned(),
+            next_step: "use `tandem backup` to save a configuration with its secrets".to_owned(),
+        });
     }
-    let mut listed = problems.into_listed();
-    listed.push(Problem {
-        severity: Severity::Warning,
-        at: None,
-        path: "authority".to_owned(),
-        value: None,
-        reason:
-            "its secrets are hidden, so it can be committed only to the cluster that it came from"
-                .to_owned(),
-        next_step: "use `tandem backup` to save a configuration with its secrets".to_owned(),
-    });
-    listed.into()
+    (problems.with(found), old.map(|_| access))
 }
 
 /// A node.toml is right only together with the configuration that it names.
@@ -209,6 +241,9 @@ pub(crate) struct Report<'a> {
     /// How many of both are not listed.
     unlisted: usize,
     problems: Vec<Entry<'a>>,
+    /// The access difference; only with `--against`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access: Option<Vec<String>>,
 }
 
 #[derive(Serialize)]
@@ -240,5 +275,6 @@ pub(crate) fn json<'a>(file: &Path, valid: bool, problems: &'a Problems) -> Repo
         warnings: problems.warnings(),
         unlisted: problems.unlisted(),
         problems: problems.listed().iter().map(entry).collect(),
+        access: None,
     }
 }

@@ -43,6 +43,7 @@ const VIEWS: &[&str] = &[
     "neighbors",
     "peers",
     "service-path",
+    "firewall",
     "sessions recovery",
     "platform",
     "processors",

@@ -10,6 +10,43 @@ use std::path::{Path, PathBuf};
 use cli::{EXIT_COMMAND, ValidateArgs, Verdict};
 use serde_json::Value;
 
+fn validate(file: PathBuf, json: bool) -> Result<Verdict, cli::Failure> {
+    let args = ValidateArgs {
+        file,
+        against: None,
+        json,
+    };
+    cli::validate(&args, |_| Vec::new(), |_, _| Default::default())
+}
+
+#[test]
+fn a_comparison_needs_a_valid_old_configuration() {
+    let folder = Folder::new();
+    folder.validate("old.conf", &three_errors(), false);
+    folder.validate("new.conf", &site(), false);
+    let compare = |file, old| {
+        let (file, against) = (folder.path(file), Some(folder.path(old)));
+        let args = ValidateArgs {
+            file,
+            against,
+            json: false,
+        };
+        cli::validate(&args, |_| Vec::new(), |_, _| Default::default())
+    };
+    let same = compare("new.conf", "new.conf").unwrap().page.out;
+    assert!(same.ends_with("Access does not change.\n"), "{same}");
+    let invalid = compare("old.conf", "new.conf").unwrap();
+    assert!(!invalid.valid && !invalid.page.out.contains("Access"));
+    for (file, old, reason) in [
+        ("new.conf", "old.conf", "which is not valid"),
+        ("new.conf", "none.conf", "none.conf"),
+        ("node.toml", "new.conf", "two configurations"),
+    ] {
+        let failure = compare(file, old).unwrap_err().to_string();
+        assert!(failure.contains(reason), "{failure}");
+    }
+}
+
 #[test]
 fn the_example_of_the_manual_is_valid() {
     let folder = Folder::new();
@@ -74,9 +111,7 @@ fn what_is_no_file_is_refused_at_once_with_what_it_is() {
         let asked = file.clone();
         std::thread::spawn(move || {
             let json = false;
-            told.send(cli::validate(&ValidateArgs { file: asked, json }, |_| {
-                Vec::new()
-            }))
+            told.send(validate(asked, json))
         });
         let answer = answer.recv_timeout(std::time::Duration::from_secs(10));
         let failure = answer.unwrap().unwrap_err();
@@ -178,7 +213,7 @@ fn a_bootstrap_file_with_errors_is_not_valid() {
 #[test]
 fn a_file_that_is_not_there_is_a_command_error_that_names_it() {
     let file = Folder::new().path("none.conf");
-    let failure = cli::validate(&ValidateArgs { file, json: true }, |_| Vec::new()).unwrap_err();
+    let failure = validate(file, true).unwrap_err();
     assert_eq!(failure.status(), EXIT_COMMAND);
     assert!(failure.to_string().contains("none.conf: "), "{failure}");
 }
@@ -186,7 +221,7 @@ fn a_file_that_is_not_there_is_a_command_error_that_names_it() {
 #[test]
 fn programs_are_told_of_a_failure_in_one_object() {
     let file = Folder::new().path("none.conf");
-    let failure = cli::validate(&ValidateArgs { file, json: true }, |_| Vec::new()).unwrap_err();
+    let failure = validate(file, true).unwrap_err();
     assert_eq!(
         failure.object(),
         serde_json::json!({ "error": { "what": failure.to_string(), "exit": EXIT_COMMAND } })
@@ -201,7 +236,7 @@ fn a_file_longer_than_a_cluster_takes_is_not_read_to_its_end() {
         let write = |length| std::fs::write(&file, "#".repeat(length)).unwrap();
         let validate = || {
             let file = file.clone();
-            cli::validate(&ValidateArgs { file, json: false }, |_| Vec::new())
+            validate(file, false)
         };
         write(limit);
         assert!(!validate().unwrap().valid);
@@ -287,6 +322,6 @@ impl Folder {
     fn validate(&self, name: &str, text: &str, json: bool) -> Verdict {
         let file = self.path(name);
         std::fs::write(&file, text).unwrap();
-        cli::validate(&ValidateArgs { file, json }, |_| Vec::new()).unwrap()
+        validate(file, json).unwrap()
     }
 }

@@ -24,7 +24,9 @@ impl Requirement {
             {
                 Self::One(Capability::ConfigRead)
             }
-            "Trace" | "ShowServices" | "ShowTenants" => Self::One(Capability::ConfigRead),
+            "Trace" | "ShowFirewall" | "ShowServices" | "ShowTenants" => {
+                Self::One(Capability::ConfigRead)
+            }
             "CommitConfig" | "ConfirmConfig" => Self::One(Capability::ConfigWrite),
             "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "ClearBgp"
             | "SurviveCluster" | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms"

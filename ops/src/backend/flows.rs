@@ -1,8 +1,8 @@
 //! The backend of the `Flows` service.
 
 use proto::ops::{
-    DeleteSessionsReply, RecentDropsReply, ServicesReply, SessionRecordsReply, TenantsReply,
-    TraceReply,
+    DeleteSessionsReply, FirewallReply, RecentDropsReply, ServicesReply, SessionRecordsReply,
+    TenantsReply, TraceReply,
 };
 
 use super::ports::Answer;
@@ -22,6 +22,8 @@ pub trait FlowsPort: Send + Sync {
     fn recent_drops(&self, filter: DropFilter) -> Answer<'_, RecentDropsReply>;
     /// Services with their hit counts.
     fn services(&self, filter: NameFilter) -> Answer<'_, ServicesReply>;
+    /// The effective policy, with at most `limit` entries in each list.
+    fn firewall(&self, limit: usize) -> Answer<'_, FirewallReply>;
     /// Tenants with their hit counts.
     fn tenants(&self, filter: NameFilter) -> Answer<'_, TenantsReply>;
     /// The state of the export of session records.

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use proto::ops::flows_server::Flows;
 use proto::ops::{
-    DeleteSessionsReply, DeleteSessionsRequest, RecentDropsReply, ServicesReply,
-    SessionRecordsReply, ShowRecentDropsRequest, ShowServicesRequest, ShowSessionRecordsRequest,
-    ShowSessionsRequest, ShowTenantsRequest, TenantsReply, TraceReply, TraceRequest,
+    DeleteSessionsReply, DeleteSessionsRequest, FirewallReply, RecentDropsReply, ServicesReply,
+    SessionRecordsReply, ShowFirewallRequest, ShowRecentDropsRequest, ShowServicesRequest,
+    ShowSessionRecordsRequest, ShowSessionsRequest, ShowTenantsRequest, TenantsReply, TraceReply,
+    TraceRequest,
 };
 use tonic::{Request, Status};
 use types::access::Capability;
@@ -63,6 +64,11 @@ impl Flows for Api {
         let ShowServicesRequest { limit, name } = request.into_inner();
         self.answer(self.flows()?.services(NameFilter::new(limit, name)))
             .await
+    }
+
+    async fn show_firewall(&self, request: Request<ShowFirewallRequest>) -> Reply<FirewallReply> {
+        let filter = NameFilter::new(request.get_ref().limit.unwrap_or_default(), None);
+        self.answer(self.flows()?.firewall(filter.limit)).await
     }
 
     async fn show_tenants(&self, request: Request<ShowTenantsRequest>) -> Reply<TenantsReply> {

@@ -20,7 +20,8 @@ static FILES: &[(&str, &str)] = files! {
     "view/alarms.js" "view/config.js" "view/events.js" "view/failovers.js" "view/network.js" "view/overview.js"
     "view/reports.js" "view/retention.js" "view/sessions.js" "view/settings.js" "view/topology.js" "view/troubleshoot.js"
     "config/candidate.js" "config/dhcp.js" "config/editor.js" "config/field.js" "config/form.js" "config/interfaces.js"
-    "config/list.js" "config/nat.js" "config/policy.js" "config/review.js" "config/tree.js" "metric-picker.js"
+    "config/list.js" "config/nat.js" "config/policy.js"
+    "config/firewall.js" "config/prefix.js" "config/review.js" "config/tree.js" "metric-picker.js"
     "troubleshoot/capture.js" "troubleshoot/ping.js" "troubleshoot/tool.js" "troubleshoot/trace.js"
     "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
 };

@@ -2,12 +2,28 @@
 
 use ops::{Answer, DropFilter, FlowsPort, NameFilter, SessionFilter, TracedFlow};
 use proto::ops::{
-    DeleteSessionsReply, RecentDropsReply, RuleHits, ServiceHits, ServicesReply,
-    SessionRecordsReply, TenantHits, TenantsReply, TraceReply,
+    DeleteSessionsReply, FirewallEntry, FirewallReply, FirewallSet, RecentDropsReply, RuleHits,
+    ServiceHits, ServicesReply, SessionRecordsReply, TenantHits, TenantsReply, TraceReply,
 };
 
 pub(super) fn ready<'a, T: Send + 'a>(reply: T) -> Answer<'a, T> {
     Box::pin(std::future::ready(Ok(reply)))
+}
+
+/// The kind, name, action, source, destination and transport are separated by `|`.
+fn entry(texts: &str, hits: Option<u64>) -> FirewallEntry {
+    let mut texts = texts.split('|').map(str::to_owned);
+    let mut next = || texts.next().unwrap_or_default();
+    FirewallEntry {
+        kind: next(),
+        name: next(),
+        action: next(),
+        source: next(),
+        destination: next(),
+        transport: next(),
+        hits,
+        ..FirewallEntry::default()
+    }
 }
 
 impl FlowsPort for super::Sample {
@@ -52,6 +68,43 @@ impl FlowsPort for super::Sample {
             services: vec![web],
             total: 1,
             ..ServicesReply::default()
+        })
+    }
+
+    fn firewall(&self, _: usize) -> Answer<'_, FirewallReply> {
+        let limited = FirewallEntry {
+            rate_limited: Some(4),
+            options: vec!["log".to_owned(), "rate-limit 5/s".to_owned()],
+            description: Some("mail".to_owned()),
+            ..entry(
+                "rule|10|allow|tenant staff; 192.0.2.11|relays|tcp; port 25",
+                Some(7),
+            )
+        };
+        let forward = FirewallEntry {
+            targets: vec!["192.0.2.80:8443".to_owned()],
+            ..entry("port-forward|web|allow|any|203.0.113.1/32|tcp 443", Some(2))
+        };
+        let relays = FirewallSet {
+            name: "relays".to_owned(),
+            kind: "address-set".to_owned(),
+            values: vec!["mail.example.com".to_owned()],
+            value_count: 20,
+            fetched: Some(0),
+            error: Some("no answer".to_owned()),
+            ..FirewallSet::default()
+        };
+        ready(FirewallReply {
+            rules: vec![limited],
+            router_policy: vec![entry("default|default|reject|any|router|any", None)],
+            service_policy: vec![forward, entry("default|default|drop|any|any|any", None)],
+            sets: vec![relays],
+            assertions: vec![entry(
+                "assertion|apart|never|tenant guest|subnet:lan|any",
+                None,
+            )],
+            omitted: 3,
+            ..FirewallReply::default()
         })
     }
 

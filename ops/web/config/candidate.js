@@ -7,7 +7,7 @@ import { post } from "../api.js";
 /**
  * @typedef {{severity: string, line: ?number, column: ?number, path: string, value: ?string, reason: string, next_step: string}} Problem
  * @typedef {{base: number, text: string}} Draft
- * @typedef {Draft & {revision: number, json: ?string, changes: object[], change_count: number, problems: Problem[], conflicts: object[]}} Preview
+ * @typedef {Draft & {revision: number, json: ?string, changes: object[], change_count: number, problems: Problem[], access?: string[], conflicts: object[]}} Preview
  */
 
 const STORAGE_KEY = "candidate";

@@ -20,7 +20,8 @@ export function leafField(context, leaf, values = [], label = leaf.name) {
   // Free text can contain commas, so its lists have one value per line.
   const isMultiline = isList && leaf.format === "text";
   const attributes = { id, required: leaf.required, "aria-describedby": `${id}-help` };
-  const suggestions = leaf.reference ? (context.up("authority")?.names(leaf.reference) ?? []) : [];
+  const names = leaf.reference ? (context.up("authority")?.names(leaf.reference) ?? []) : [];
+  const suggestions = [...names, ...(isList ? leaf.choices : [])];
   let input;
   if (isMultiline) {
     input = h("textarea", attributes);

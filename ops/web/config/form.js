@@ -7,7 +7,7 @@ import { leafField } from "./field.js";
 import { Entry, isBlock, members } from "./tree.js";
 
 /** @import { Data, Item } from "./tree.js" */
-/** @typedef {{element: HTMLElement | HTMLElement[], edits: (target: Entry) => string[]}} Part */
+/** @typedef {{element: HTMLElement | HTMLElement[], edits: (target: Entry) => string[], read?: () => string[]}} Part */
 
 const PER_NODE = ["utility-ip-address", "priority", "interface-name", "unicast-peer"];
 
@@ -47,7 +47,7 @@ function leafPart(entry, leaf, initial) {
     const inherits = target.half?.isMirror && entry.half?.data?.[leaf.name] === undefined;
     return own.length > 0 && target.half && !inherits ? [...own, ...setLeaf(target.half, leaf, read())] : own;
   };
-  return { element, edits };
+  return { element, edits, read };
 }
 
 /** @type {(entry: Entry, half: Entry, item: Item) => Part} An item that has a value for each node. */
@@ -113,6 +113,7 @@ export class BlockForm {
     const items = block.items.filter((it) => it.kind !== "key").sort((one, other) => rank(one) - rank(other));
     this.parts = items.map((item) => ({
       ...(half && PER_NODE.includes(item.name) ? perNodePart(entry, half, item) : (isBlock(item) ? listPart : leafPart)(entry, item, initial)),
+      name: item.name,
       isFolded: prominent && !prominent.includes(item.name) && !item.required && initial?.[item.name] === undefined,
     }));
     const grid = (/** @type {{element: unknown}[]} */ parts) => h("div.fields", parts.map((it) => it.element));
@@ -122,6 +123,11 @@ export class BlockForm {
       grid([...this.keys, ...this.parts.filter((it) => !it.isFolded)]),
       folded.length > 0 && h("details", h("summary", `More ${block.name} settings`), grid(folded)),
     );
+  }
+
+  /** @param {string} leaf Returns the values in its field. */
+  values(leaf) {
+    return this.parts.find((it) => it.name === leaf)?.read?.() ?? [];
   }
 
   /** @param {Entry} parent Returns the form's entry, or a new one if its keys or an ancestor's have changed. */

@@ -2,8 +2,11 @@
 // The tables of services, service routes, access rules and tenants.
 
 import { button, field, select } from "../dom.js";
+import { effectivePolicy, firewall } from "./firewall.js";
 import { BlockForm, formDialog } from "./form.js";
 import { addButton, listCard } from "./list.js";
+import { bits } from "./prefix.js";
+import { members } from "./tree.js";
 
 /** @import { Context } from "./list.js" */
 /** @import { Data, Entry } from "./tree.js" */
@@ -35,23 +38,48 @@ function delivery(route) {
   return [target && `NAT to ${target}`, route.data?.["use-learned-routes"] && "routing table", ...new Set(hops), ...peers].filter(Boolean).join(", ");
 }
 
+const AUTOMATIC = "by destination";
+const LEARNED = "routing table";
+
+/**
+ * The delivery for a new service: the routing table for an inner network, or else that of the narrowest service around it.
+ * @param {Context} context
+ * @param {string[]} addresses
+ */
+function deriveDelivery({ authority, router }, addresses) {
+  const parse = (/** @type {string[]} */ texts) => texts.flatMap((it) => bits(it) ?? []);
+  const isSpecific = (/** @type {string} */ prefix) => prefix.length > 1;
+  const inner = router.all("node device-interface network-interface").filter((it) => !it.data?.["source-nat"]);
+  const subnets = inner.flatMap((it) => it.all("address")).map((it) => `${it.name}/${it.text("prefix-length")}`);
+  const known = parse([...subnets, ...router.all("routing static-route").map((it) => it.keys[0])]).filter(isSpecific);
+  const wanted = parse(addresses);
+  if (wanted.filter(isSpecific).some((one) => known.some((other) => one.startsWith(other) || other.startsWith(one)))) return LEARNED;
+  const around = router.all("service-route").filter((it) => !it.text("nat-target")).flatMap((route) => {
+    const prefixes = parse(members(authority.child("service", [route.text("service-name") ?? ""]).data, "address"));
+    return prefixes.filter((it) => wanted[0]?.startsWith(it)).map((it) => ({ route, length: it.length }));
+  });
+  const [narrowest] = around.sort((one, other) => other.length - one.length);
+  return narrowest ? delivery(narrowest.route) : LEARNED;
+}
+
 /** @param {Context} context A service without a route drops its traffic, so this form adds both. */
-function addService({ authority, router, apply }) {
+function addService(context) {
+  const { authority, router, apply } = context;
   const form = new BlockForm(authority.blank("service"));
   /** @type {Map<string, Data | undefined>} */
   const routes = new Map();
   for (const it of router.all("service-route").filter((it) => !it.text("nat-target"))) {
     if (!routes.has(delivery(it))) routes.set(delivery(it), { "next-hop": it.data?.["next-hop"], peer: it.data?.peer });
   }
-  routes.set("routing table", { "use-learned-routes": true }).set("none", undefined);
-  const route = select({}, [...routes.keys()]);
+  routes.set(LEARNED, { "use-learned-routes": true }).set("none", undefined);
+  const route = select({}, [AUTOMATIC, ...routes.keys()]);
   const save = () => {
     const { name } = form.target(authority);
-    const data = routes.get(route.value);
+    const data = routes.get(route.value === AUTOMATIC ? deriveDelivery(context, form.values("address")) : route.value);
     const routeEdits = data ? new BlockForm(router.blank("service-route"), { ...data, name, "service-name": name }).edits(router) : [];
     return apply([...form.edits(authority), ...routeEdits]);
   };
-  formDialog("Add service", save, form.element, field("Route", route));
+  formDialog("Add service", save, field("Route", route), form.element);
 }
 
 /** @param {Context} context */
@@ -79,9 +107,11 @@ export function rules(context) {
   const { authority, router } = context;
   const interfaces = router.all("node device-interface network-interface");
   return [
+    effectivePolicy(),
+    ...firewall(context),
     listCard(context, {
-      title: "Rules",
-      note: "The most specific service for the destination applies, and then its rule with the most specific source.",
+      title: "Access policies",
+      note: "The most specific service for the destination applies, and then its entry with the most specific source.",
       rows: authority.all("service access-policy"),
       columns: {
         Source: "source",
@@ -91,7 +121,7 @@ export function rules(context) {
         Ports: (it) => it.parent && transports(it.parent),
         Description: (it) => it.data?.description,
       },
-      add: addButton(context, "rule", { parents: authority.all("service"), list: "access-policy", choice: ["service", (it) => it.name] }),
+      add: addButton(context, "access policy", { parents: authority.all("service"), list: "access-policy", choice: ["service", (it) => it.name] }),
     }),
     listCard(context, {
       title: "Tenants",

@@ -1,7 +1,7 @@
 // @ts-check
 // Shows the candidate's changes and problems, and commits, merges or discards it.
 
-import { changes, commit } from "../commit.js";
+import { accessChanges, changes, commit } from "../commit.js";
 import { button, card, closer, dialog, download, h, number, table } from "../dom.js";
 import { discard, draft, keep, preview } from "./candidate.js";
 
@@ -69,6 +69,7 @@ export function reviewCard(initial, reload, editor) {
       "div",
       it.base < it.revision && h("p.warn", `Revision ${it.revision} has been committed since. `, button("Merge…", () => merge(reload), ".small")),
       h("div.bounded", { role: "status" }, it.problems.map((problem) => problemLine(problem, locate))),
+      accessChanges(it.access),
       it.change_count > 0 && h("div.bounded", changes(it.changes)),
     ));
   };

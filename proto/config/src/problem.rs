@@ -84,6 +84,16 @@ impl Problems {
         }
     }
 
+    /// Adds the problems of a later check.
+    #[must_use]
+    pub fn with(mut self, more: Vec<Problem>) -> Self {
+        let errors = more.iter().filter(|problem| problem.is_error()).count();
+        let warnings = more.len() - errors;
+        self.listed.extend(more);
+        self.listed.sort_by_key(|problem| !problem.is_error());
+        Self::new(self.listed, self.errors + errors, self.warnings + warnings)
+    }
+
     /// In the order of the file; what has no place in it stands first.
     pub fn listed(&self) -> &[Problem] {
         &self.listed

@@ -14,6 +14,7 @@ use tracing::Instrument as _;
 use types::Revision;
 
 use super::applied::{allowance, await_both, await_revision};
+use super::history::kept_valid;
 use super::impact::commit_impact;
 use super::proposal::Proposal;
 use super::session_impact::ending_sessions;
@@ -26,6 +27,7 @@ use crate::peer::rpc::Request;
 use crate::plan;
 use crate::plan::NotConfigured;
 use crate::process::format::{millis, refused};
+use crate::review::{Review, review};
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::{replicate_span, validate_span};
@@ -103,6 +105,7 @@ async fn examine(ctx: &Api, proposal: &Arc<Proposal>) -> Result<CommitConfigRepl
             } else {
                 shared.preview()
             };
+            let reply = reply.and_then(|reply| with_review(&view, &shared, &checked.valid, reply));
             Ok((commit_impact(&view, &checked.valid), checked, reply))
         }),
         validate_on_peer(ctx, proposal),
@@ -120,13 +123,35 @@ async fn examine(ctx: &Api, proposal: &Arc<Proposal>) -> Result<CommitConfigRepl
     Ok(CommitConfigReply {
         impact,
         after_restart: restart_reasons(&ctx.view, &checked.valid),
-        warnings: checked
-            .valid
-            .warnings()
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
         unchecked: unchecked?,
+        ..reply
+    })
+}
+
+/// Adds the warnings and the access difference to `reply`. A broken assertion refuses the commit.
+fn with_review(
+    ctx: &NodeView,
+    proposal: &Proposal,
+    next: &Valid,
+    reply: CommitConfigReply,
+) -> Result<CommitConfigReply, ApiError> {
+    if proposal.is_stale() {
+        return Ok(reply);
+    }
+    let base = kept_valid(&proposal.known, proposal.base, &ctx.config_cache);
+    let Review { access, problems } = review(base.as_deref(), next, Some(&ctx.site.router));
+    let errors = problems.iter().filter(|it| it.is_error());
+    let errors: Vec<_> = errors.map(ToString::to_string).collect();
+    if !errors.is_empty() {
+        return Err(refused(&format!(
+            "the configuration fails its assertions, and nothing was changed:\n{}",
+            errors.join("\n")
+        )));
+    }
+    let warnings = next.warnings().iter().chain(&problems);
+    Ok(CommitConfigReply {
+        access,
+        warnings: warnings.map(ToString::to_string).collect(),
         ..reply
     })
 }

@@ -1,7 +1,9 @@
 //! Lists and compares configuration revisions, and confirms a commit that would otherwise roll back.
 
-use config::Candidate;
+use std::sync::Arc;
+
 use config::edit::{Change, diff};
+use config::{Candidate, Valid};
 use ops::ApiError;
 use proto::ops::{
     CompareConfigReply, ConfigChange, ConfigHistoryReply, ConfigVersion, ConfirmConfigReply,
@@ -12,6 +14,7 @@ use types::access::Caller;
 
 use crate::api::Api;
 use crate::api::error::api_error;
+use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
@@ -108,6 +111,18 @@ pub(crate) fn kept(agreed: &ControlState, revision: Revision) -> Result<&ConfigR
             agreed.revision().0
         ))
     })
+}
+
+/// `None` if `revision` has left the history, or is not valid for this build.
+pub(super) fn kept_valid(
+    agreed: &ControlState,
+    revision: Revision,
+    cache: &ConfigCache,
+) -> Option<Arc<Valid>> {
+    let text = &agreed.history().get(revision)?.text;
+    // An old revision must not displace the running one from the cache.
+    let cached = cache.get(text).map(|it| Arc::clone(&it.valid));
+    cached.or_else(|| config::check(text).ok().map(Arc::new))
 }
 
 pub(crate) fn tree(record: &ConfigRecord) -> Result<Candidate, ApiError> {

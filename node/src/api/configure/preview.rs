@@ -7,17 +7,19 @@ use config::secrets::{hide, pretend};
 use config::{Candidate, Problem};
 use ops::ApiError;
 use proto::ops::{ConfigConflict, ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
-use raft_state::ControlState;
 use types::Revision;
 
-use super::history::{kept, told, tree};
+use super::history::{kept, kept_valid, told, tree};
 use super::proposal::{LISTED, edited};
 use crate::process::format::refused;
+use crate::review::review;
+use crate::status::NodeView;
 
 pub(crate) fn preview_config(
-    state: &ControlState,
+    ctx: &NodeView,
     request: PreviewConfigRequest,
 ) -> Result<PreviewConfigReply, ApiError> {
+    let state = &*ctx.cluster.control.state();
     let revision = state.revision();
     let base = request.base.map_or(revision, Revision);
     let record = kept(state, base)?;
@@ -52,7 +54,13 @@ pub(crate) fn preview_config(
         reply.changes = changes.iter().take(LISTED).map(told).collect();
         reply.json = Some(config::json::write(&candidate).to_string());
     }
-    let (_, problems) = config::examine(&pretend(&reply.text));
+    let (valid, mut problems) = config::examine(&pretend(&reply.text));
+    if let Some(valid) = valid {
+        let is_changed = reply.change_count > 0;
+        let old = is_changed.then(|| kept_valid(state, Revision(reply.base), &ctx.config_cache));
+        let found = review(old.flatten().as_deref(), &valid, Some(&ctx.site.router));
+        (reply.access, problems) = (found.access, problems.with(found.problems));
+    }
     reply.problems = problems.listed().iter().map(problem).collect();
     Ok(reply)
 }

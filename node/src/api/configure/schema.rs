@@ -41,6 +41,7 @@ fn values(leaf: &Leaf) -> SchemaItem {
         Kind::Only(word) => (vec![word], None),
         Kind::Reference(list) => (Vec::new(), Some(list)),
         Kind::Source => (Vec::new(), Some("tenant")),
+        Kind::Condition(kind) | Kind::Member(kind) => (kind.words(), kind.list()),
         _ => (Vec::new(), None),
     };
     SchemaItem {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::CommandFactory as _;
 use config::Candidate;
 use config::edit::{End, Path, Reach};
-use config::schema::{Kind, Leaf};
+use config::schema::{Kind, Leaf, TermKind};
 use proto::ops::{ShowAlarmsRequest, ShowHaRequest, ShowStatsRequest};
 use types::stat::{Family, Metric};
 
@@ -21,6 +21,9 @@ use crate::show::{ALL, Page};
 
 /// For the node to tell its values: a person waits with a finger on a key.
 const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The end of the placeholder for a value that may start with `!`.
+const NEGATES: &str = "! negates>";
 
 /// A word and its help. One in angle brackets stands for what has to be typed.
 pub(super) type Offer = (String, String);
@@ -98,6 +101,12 @@ impl CompletionContext {
                 .into(),
             (false, false) => Vec::new(),
         };
+        if begun.starts_with('!') && offers.iter().any(|(word, _)| word.ends_with(NEGATES)) {
+            let values = offers
+                .iter_mut()
+                .filter(|(word, _)| !word.starts_with(['<', '!']));
+            values.for_each(|(word, _)| word.insert(0, '!'));
+        }
         offers.retain(|(word, _)| word.starts_with(&begun) || word.starts_with('<'));
         offers
     }
@@ -330,6 +339,17 @@ fn items(path: &Path) -> Vec<Offer> {
         .collect()
 }
 
+/// The keywords and configured names that a firewall condition or a set can have.
+fn terms(kind: TermKind, tree: &Candidate) -> Vec<String> {
+    let mut all = kind.list().map(|list| tree.names(list)).unwrap_or_default();
+    all.extend(kind.words().into_iter().map(str::to_owned));
+    if kind == TermKind::Addresses {
+        let interfaces = tree.names("network-interface");
+        all.extend(interfaces.iter().map(|it| format!("subnet:{it}")));
+    }
+    all
+}
+
 /// `offers`, the other values that `leaf` may have as far as they can be listed, and what they are like.
 #[expect(
     clippy::wildcard_enum_match_arm,
@@ -342,6 +362,7 @@ fn with_values(mut offers: Vec<Offer>, leaf: &Leaf, tree: &Candidate) -> Vec<Off
         Kind::NumberOr { words, .. } => described(words.iter().copied(), ""),
         Kind::Only(word) => described([word], ""),
         Kind::Reference(list) => described(tree.names(list), ""),
+        Kind::Condition(kind) | Kind::Member(kind) => described(terms(kind, tree), ""),
         Kind::Metric => Metric::all()
             .map(|it| (it.id(), it.row.help.to_owned()))
             .collect(),

@@ -6,13 +6,17 @@ use config::Candidate;
 use config::edit::{Conflict, Edit, Side, diff, merge};
 use config::schema::Leaf;
 use config::secrets::{HIDDEN, restore};
-use proto::ops::{CommitConfigRequest, CompareConfigRequest, ShowConfigCommittedRequest};
+use proto::ops::{
+    CommitConfigRequest, CompareConfigRequest, PreviewConfigRequest, ShowConfigCommittedRequest,
+};
 use serde_json::json;
 
 use super::{Outcome, Shell, cannot, said};
 use crate::args::{CommitOptions, ConfigureCommand, RequestOptions, Rows};
 use crate::client::Client;
-use crate::configure::{configure, invalid, request, send, told};
+use crate::configure::{
+    Committed, configure, invalid, other_warnings, preview_access, request, send, told, with_access,
+};
 use crate::failure::Failure;
 use crate::regular_file::{configuration_in, is_json};
 use crate::render::Table;
@@ -83,6 +87,42 @@ impl Draft {
             .collect())
     }
 
+    /// The edits from the base to the candidate with their access difference, or only the edits back.
+    async fn compare(&self, is_reversed: bool, options: &RequestOptions) -> Outcome {
+        let changes = if is_reversed {
+            diff(&self.candidate, &self.original)
+        } else {
+            diff(&self.original, &self.candidate)
+        };
+        let out = if options.json {
+            let changes = changes.iter().map(
+                |it| json!({ "line": it.edit.to_string(), "disturbs": it.disturbs.to_string() }),
+            );
+            let object = json!({ "base": self.base, "changes": changes.collect::<Vec<_>>() });
+            format!("{object}\n")
+        } else {
+            changes
+                .iter()
+                .map(|it| it.edit.to_string() + "\n")
+                .collect()
+        };
+        if is_reversed {
+            return said(out);
+        }
+        let access = if changes.is_empty() {
+            Ok(Vec::new())
+        } else {
+            let request = PreviewConfigRequest {
+                base: Some(self.base),
+                text: Some(config::render(&self.candidate.hidden())),
+                ..PreviewConfigRequest::default()
+            };
+            Box::pin(preview_access(request, options)).await
+        };
+        let page = with_access(out.into(), access, options.json)?;
+        Ok(Committed { exit: 0, page })
+    }
+
     pub(super) fn is_modified(&self) -> bool {
         self.candidate != self.original
     }
@@ -149,6 +189,7 @@ impl Shell {
         if problems.warnings() > 0 {
             done.page.err += &validate::people(Path::new(NAME), true, &problems);
         }
+        done.page.err += &other_warnings(&reply, problems.listed());
         Ok(done)
     }
 
@@ -215,26 +256,8 @@ impl Shell {
         };
         let (old, new) = match words.as_slice() {
             [] | ["running", "candidate"] | ["candidate", "running"] => {
-                let draft = self.draft().await?;
-                let (old, new) = (&draft.original, &draft.candidate);
-                let changes = if words.first() == Some(&"candidate") {
-                    diff(new, old)
-                } else {
-                    diff(old, new)
-                };
-                if options.json {
-                    let changes = changes.iter().map(|it| json!({ "line": it.edit.to_string(), "disturbs": it.disturbs.to_string() }));
-                    return said(format!(
-                        "{}\n",
-                        json!({ "base": draft.base, "changes": changes.collect::<Vec<_>>() })
-                    ));
-                }
-                return said(
-                    changes
-                        .iter()
-                        .map(|change| change.edit.to_string() + "\n")
-                        .collect::<String>(),
-                );
+                let is_reversed = words.first() == Some(&"candidate");
+                return self.draft().await?.compare(is_reversed, &options).await;
             }
             [old] | [old, "running"] => (revision(old)?, None),
             [old, new] => (revision(old)?, Some(revision(new)?)),

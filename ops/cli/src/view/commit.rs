@@ -125,7 +125,16 @@ fn preview(reply: &CommitConfigReply) -> String {
         .iter()
         .chain(&reply.unchecked)
         .flat_map(|sentence| [sentence, "\n"]);
-    changes(reply, "Changes") + &sentences.collect::<String>()
+    changes(reply, "Changes") + &access_changes(&reply.access, "") + &sentences.collect::<String>()
+}
+
+/// Who gains and who loses access. Each line starts with `prefix`.
+pub(crate) fn access_changes(sentences: &[String], prefix: &str) -> String {
+    if sentences.is_empty() {
+        return String::new();
+    }
+    let lines = sentences.iter().flat_map(|it| [prefix, "  ", it, "\n"]);
+    format!("{prefix}Access:\n{}", lines.collect::<String>())
 }
 
 fn changes(reply: &CommitConfigReply, title: &str) -> String {

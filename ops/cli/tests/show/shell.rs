@@ -39,6 +39,7 @@ async fn flows_are_traced_counted_and_deleted() {
         trace 192.0.2.100 203.0.113.10 port 443
         trace 192.0.2.100:5353 203.0.113.10:53 protocol udp candidate
         show drops recent
+        show firewall
         show service
         show tenant
         show sessions records
@@ -304,6 +305,13 @@ async fn completion_knows_commands_the_schema_the_candidate_and_the_node() {
         ),
         ("config authority service ", "web"),
         ("config authority service web service-policy ", "gold"),
+        (
+            "config authority firewall rule 1 protocol ic",
+            "icmp icmpv6",
+        ),
+        ("config authority firewall rule 1 protocol !t", "!tcp"),
+        ("config authority address-set a address r", "router"),
+        ("config authority address-set a address !r", ""),
         ("move authority service web f", "first"),
         ("show ha |gr", "grep"),
         ("config authority nothing ", ""),

@@ -109,6 +109,7 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     route(Method::GET, "/sessions", "ShowSessions", RouteKind::Pages("sessions")),
     get("/sessions/records", "ShowSessionRecords"),
     post("/sessions/delete", "DeleteSessions"),
+    get("/firewall", "ShowFirewall"),
     get("/services", "ShowServices"),
     get("/tenants", "ShowTenants"),
     post("/trace", "Trace"),

@@ -1,0 +1,276 @@
+//! What the operator sees of the firewall: `show firewall`, `trace`, the log, and the review of a change.
+
+use anyhow::{Result, ensure};
+use integration::reply::{list, number, word};
+use integration::sockets::{bulk, tcp_pair, udp};
+use integration::{Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::{CLIENT, SERVER};
+
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(views_trace_and_log_name_the_rule),
+    case!(a_change_is_reviewed_before_its_commit),
+    case!(a_new_wan_address_counts_the_sessions_that_end),
+];
+
+const POLICY: &str = "\
+address-set blocked address 203.0.113.16/28
+firewall rule 20 destination router
+firewall rule 20 protocol udp
+firewall rule 20 destination-port 161
+firewall rule 20 action drop
+firewall rule 10 destination blocked
+firewall rule 10 protocol udp
+firewall rule 10 action reject
+firewall rule 10 log true
+service web interface-address wan
+service web scope public
+service web transport tcp port-range 443
+service web access-policy 198.51.100.0/24 permission deny
+router pair service-route web service-name web
+router pair service-route web nat-target 192.0.2.100
+router pair service-route web use-learned-routes true
+";
+
+/// Runs a command line, which must succeed and print all of `expected`.
+fn prints(pair: &Pair, side: Side, line: &str, expected: &[&str]) -> Result<()> {
+    let printed = pair.tell(side, &line.split(' ').collect::<Vec<_>>())?;
+    println!("$ tandem {line}\n{}", printed.text);
+    printed.is(0, expected)
+}
+
+fn views_trace_and_log_name_the_rule(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM, POLICY)?;
+    let client = udp(&pair.network.client, CLIENT.into())?;
+    for _ in 0..3 {
+        client.send_to(b"x", ("203.0.113.20", 99))?;
+    }
+    let _connection = tcp_pair(&pair.network, SERVER.into())?;
+    let listed = |name| -> Result<Vec<String>> {
+        let entries = pair.list(active, "firewall", name)?;
+        let line = |it| {
+            let words = ["kind", "name", "action", "source"].map(|key| word(it, key));
+            format!("{} {}", words.join(" "), number(it, "hits"))
+        };
+        Ok(entries.iter().map(line).collect())
+    };
+    wait::until("the hits of the rules", || {
+        let rules = listed("rules")?;
+        ensure!(
+            rules == ["rule 10 reject any 3", "rule 20 drop any 0"],
+            "{rules:?}"
+        );
+        Ok(Some(()))
+    })?;
+    let services = listed("service_policy")?;
+    let expected = [
+        "port-forward web drop 198.51.100.0/24 0",
+        "port-forward web allow any 0",
+        "service internet allow tenant lan 1",
+        "service internet drop any 0",
+        "service internet6 allow tenant lan 0",
+        "service internet6 drop any 0",
+        "default default drop any 0",
+    ];
+    ensure!(services == expected, "{services:?}");
+    let rejects = "firewall rule 10 reject";
+    for (line, expected) in [
+        (
+            "show firewall",
+            &["forward to 192.0.2.100", "203.0.113.16/28", "ping"][..],
+        ),
+        ("show drops recent", &["firewall-rejected", rejects]),
+        (
+            "trace 192.0.2.100 203.0.113.20:99 protocol udp",
+            &[rejects, "TCP reset"],
+        ),
+        (
+            "trace 192.0.2.100 192.0.2.1:161 protocol udp",
+            &["is 'firewall rule 20 drop'"],
+        ),
+    ] {
+        prints(&pair, active, line, expected)?;
+    }
+    wait::until_true("three lines in the log", || {
+        let line =
+            "rule=10 action=reject interface=lan tenant=lan protocol=UDP source=192.0.2.100:";
+        let log = pair.last_words(Member::Node(active), 1_000);
+        Ok(log.matches(line).count() == 3)
+    })?;
+    an_inner_destination_names_its_rule(&pair, active)
+}
+
+fn an_inner_destination_names_its_rule(pair: &Pair, active: Side) -> Result<()> {
+    let vlan = ["a", "b"].map(|node| {
+        let path = format!("router pair node {node} device-interface lan network-interface guest");
+        [
+            "global-id 3",
+            "vlan 30",
+            "address 198.19.30.1 prefix-length 24",
+        ]
+        .map(|it| format!("{path} {it}"))
+    });
+    let uplink = [
+        "service uplink address 198.0.0.0/8",
+        "service uplink access-policy lan",
+        "router pair service-route uplink service-name uplink",
+        "router pair service-route uplink next-hop a wan gateway-ip 203.0.113.10",
+        "router pair service-route uplink next-hop b wan gateway-ip 203.0.113.10",
+    ];
+    let settings: Vec<_> = vlan
+        .iter()
+        .flatten()
+        .map(String::as_str)
+        .chain(uplink)
+        .collect();
+    pair.configure(active, &settings)?;
+    let trace = "trace 192.0.2.100 198.19.30.9:22";
+    let advice = "'ingress-interface lan', 'destination subnet:guest' and 'action allow'";
+    prints(pair, active, trace, &["inner-destination", advice])?;
+    let rule = [
+        "ingress-interface lan",
+        "destination subnet:guest",
+        "action allow",
+    ];
+    let rule = rule.map(|it| format!("firewall rule 30 {it}"));
+    pair.configure(active, &rule.each_ref().map(String::as_str))?;
+    prints(
+        pair,
+        active,
+        trace,
+        &["firewall rule 30 allow", "it follows the FIB"],
+    )
+}
+
+const ASSERTION: &str = "\
+firewall assertion no-ssh tenant lan
+firewall assertion no-ssh destination 203.0.113.10
+firewall assertion no-ssh protocol tcp
+firewall assertion no-ssh destination-port 22
+firewall assertion no-ssh reaches never
+service ssh address 203.0.113.0/24
+service ssh transport tcp port-range 22
+service ssh access-policy lan permission deny
+router pair service-route ssh service-name ssh
+router pair service-route ssh use-learned-routes true
+";
+
+/// A candidate's settings, and the words of the warning about them.
+const DOUBTFUL: [(&[&str], &str); 3] = [
+    (
+        &[
+            "service partner address 203.0.113.128/25",
+            "service partner access-policy lan",
+            "router pair service-route partner service-name partner",
+            "router pair service-route partner use-learned-routes true",
+        ],
+        "service partner: it lifts 'deny lan'",
+    ),
+    (
+        &[
+            "service internet access-policy lan permission deny",
+            "service internet access-policy 0.0.0.0/0 permission allow",
+        ],
+        "'deny lan' can never match",
+    ),
+    (
+        &[
+            "service far address 198.51.100.0/24",
+            "service far access-policy lan",
+            "router pair service-route far service-name far",
+            "router pair service-route far use-learned-routes true",
+        ],
+        "service far: none of its destinations has a usable route",
+    ),
+];
+
+fn a_change_is_reviewed_before_its_commit(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM, ASSERTION)?;
+    let shell = |settings: &[&str], command: &str| {
+        let lines: Vec<_> = settings
+            .iter()
+            .map(|it| format!("config authority {it}"))
+            .collect();
+        let lines = lines.iter().map(String::as_str);
+        let words: Vec<_> = ["shell"]
+            .into_iter()
+            .chain(lines)
+            .chain([command])
+            .collect();
+        let printed = pair.tell(active, &words)?;
+        println!("# {command}\n{}", printed.text);
+        anyhow::Ok(printed)
+    };
+    for (settings, warning) in DOUBTFUL {
+        shell(settings, "validate")?.is(0, &["is valid", warning])?;
+    }
+    let open = ["service ssh access-policy lan permission allow"];
+    for command in ["validate", "commit"] {
+        shell(&open, command)?.is(1, &["fails its assertions", "no-ssh", "203.0.113.10"])?;
+    }
+    let rule = [
+        "tenant lan",
+        "destination 203.0.113.64/26",
+        "protocol tcp",
+        "destination-port 22",
+        "action allow",
+    ];
+    let rule = rule.map(|it| format!("firewall rule 10 {it}"));
+    let gain = "gains TCP 22 to 203.0.113.64/26";
+    for command in ["compare", "compare | json", "validate", "commit"] {
+        shell(&rule.each_ref().map(String::as_str), command)?.did(gain)?;
+    }
+    let loss = "loses TCP 22 to 203.0.113.64/26";
+    prints(&pair, active, "configure compare", &["# Access:", gain])?;
+    prints(&pair, active, "configure compare 2 1 --json", &[loss])?;
+    prints(&pair, active, "configure rollback --dry-run", &[loss])?;
+    files_are_reviewed_offline(&pair, &rule, gain)
+}
+
+fn files_are_reviewed_offline(pair: &Pair, rule: &[String], gain: &str) -> Result<()> {
+    let old = pair.home(Member::Node(Side::A)).join("site.conf");
+    let new = pair.directory().join("new.conf");
+    let validate = |settings: &[String]| {
+        let lines = settings
+            .iter()
+            .flat_map(|it| ["config authority ", it, "\n"]);
+        std::fs::write(
+            &new,
+            std::fs::read_to_string(&old)? + &lines.collect::<String>(),
+        )?;
+        let mut command = pair.client(&["validate"]);
+        let output = command.arg(&new).arg("--against").arg(&old).output()?;
+        anyhow::Ok((output.status.code(), String::from_utf8(output.stdout)?))
+    };
+    let (exit, text) = validate(rule)?;
+    ensure!(exit == Some(0) && text.contains(gain), "{text}");
+    let (exit, text) = validate(&["firewall rule 1 action allow".to_owned()])?;
+    ensure!(exit == Some(1) && text.contains("no-ssh"), "{text}");
+    Ok(())
+}
+
+fn a_new_wan_address_counts_the_sessions_that_end(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
+    let open = || -> Result<_> {
+        let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
+        bulk(&mut client, &mut server)?;
+        Ok((client, server))
+    };
+    let _connections = [open()?, open()?, open()?];
+    pair.copied(3)?;
+    let text = std::fs::read_to_string(pair.home(Member::Node(Side::A)).join("site.conf"))?;
+    let renumber = |line: &str| match line.strip_suffix(" 203.0.113.1") {
+        Some(start) => format!("{start} 203.0.113.5\n"),
+        None => format!("{line}\n"),
+    };
+    let printed = pair.commit(active, &text.lines().map(renumber).collect::<String>())?;
+    printed.is(0, &["is committed", "Sessions: 3 of 3 will end"])?;
+    wait::until_true("the end of the sessions", || {
+        Ok(list(&pair.show(active, "sessions")?, "sessions").is_empty())
+    })
+}
