@@ -4,6 +4,7 @@
 
 mod address_map;
 mod advertise;
+mod client_link;
 mod context;
 mod hooks;
 mod host;
@@ -17,6 +18,7 @@ use config::bootstrap::Hook;
 use runtime::{Shutdown, Subsystem};
 use tokio::sync::watch;
 
+pub(crate) use client_link::ClientLink;
 pub(crate) use context::{Context, Status};
 pub(crate) use host::prepare;
 

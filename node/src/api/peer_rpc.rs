@@ -58,6 +58,10 @@ async fn handle_request(ctx: &Api, question: Request, place: &NodeSlot) -> Optio
             encode(checked.ok()?.map(|objection| objection.to_string()))
         }
         Request::Leases(update) => encode(ctx.view.dhcp.receive(&update).await),
+        Request::AddressSetIndex(known) => encode(ctx.view.address_sets.index(known).await),
+        Request::AddressSetRanges { checksum, first } => {
+            encode(ctx.view.address_sets.chunk(checksum, first))
+        }
         Request::Applied(revision) => encode(await_running(&ctx.view, revision).await),
         Request::Multicast(snapshot) => {
             ctx.view

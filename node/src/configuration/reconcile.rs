@@ -20,6 +20,7 @@ use super::deadline::{Deadline, previous};
 use super::running;
 use super::running::Running;
 use crate::plan;
+use crate::plan::firewall::Fetched;
 use crate::plan::forwarding::Process;
 use crate::plan::redundancy::Grouping;
 use crate::process::site::Site;
@@ -67,6 +68,7 @@ pub(crate) struct Reconciler {
     pub(crate) roles: Roles,
     pub(crate) running: watch::Sender<Running>,
     pub(crate) leases: watch::Receiver<dhcp::Leases>,
+    pub(crate) fetched: watch::Receiver<Arc<Fetched>>,
     pub(crate) refused: Option<Refused>,
     pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
@@ -96,16 +98,17 @@ impl Reconciler {
             let joining = (!has_caught_up).then(|| self.clock.now() + JOINING);
             let refused = self.refused.as_ref().map(|refused| refused.until);
             let unapplied = self
-                .has_new_leases()
+                .has_new_inputs()
                 .then(|| self.clock.now() + RETRY_INTERVAL);
             let again = [joining, refused, unapplied, ends_at.filter(|_| !is_overdue)]
                 .into_iter()
                 .flatten()
                 .min();
-            // Cancel safe: all three only wait.
+            // Cancel safe: all four only wait.
             let changed = tokio::select! {
                 changed = agreed.changed() => changed,
                 Ok(()) = self.leases.changed() => Ok(()),
+                Ok(()) = self.fetched.changed() => Ok(()),
                 () = self.clock.wait_until(again) => Ok(()),
             };
             if changed.is_err() {
@@ -136,7 +139,7 @@ impl Reconciler {
         }
         self.roles.follow_epochs(state);
         self.take_over(state, has_caught_up, is_overdue).await;
-        self.apply_leases().await;
+        self.apply_inputs().await;
         let running = self.running.borrow().clone();
         let nodes = self.site.nodes();
         if nodes != self.nodes {
@@ -207,22 +210,25 @@ impl Reconciler {
         }
     }
 
-    fn has_new_leases(&self) -> bool {
-        *self.leases.borrow() != self.running.borrow().leases
+    fn has_new_inputs(&self) -> bool {
+        let fetched = Arc::clone(&self.fetched.borrow());
+        let running = self.running.borrow();
+        *self.leases.borrow() != running.leases || !Arc::ptr_eq(&fetched, &running.fetched)
     }
 
-    /// Applies the running revision again if a DHCP client's lease has changed.
-    async fn apply_leases(&self) {
+    /// Applies the running revision again if a DHCP client's lease or a fetched address-set has changed.
+    async fn apply_inputs(&self) {
         let running = self.running.borrow().clone();
-        if self.has_new_leases()
+        if self.has_new_inputs()
             && let Err(error) = self.apply(running).await
         {
-            tracing::error!(error = %format!("{error:#}"), "cannot apply a DHCP lease; retrying");
+            tracing::error!(error = %format!("{error:#}"), "cannot apply a DHCP lease or an address-set; retrying");
         }
     }
 
     async fn apply(&self, mut next: Running) -> anyhow::Result<()> {
         next.leases.clone_from(&self.leases.borrow());
+        next.fetched = Arc::clone(&self.fetched.borrow());
         next.valid = if next.leases.is_empty() {
             Arc::clone(&next.committed)
         } else {
@@ -232,7 +238,7 @@ impl Reconciler {
         let (router, node) = plan::locate(&next.valid, &self.site.router, &self.site.node)?;
         let (plan, unresolved) = plan::forwarding::compile(
             (self.process, &self.grouping.updated(router, node)),
-            next.valid.authority(),
+            (next.valid.authority(), &next.fetched),
             router,
             node,
         );

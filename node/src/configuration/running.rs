@@ -18,6 +18,7 @@ use types::Revision;
 use super::cache::ConfigCache;
 use super::deadline::{Deadline, previous};
 use super::devices;
+use crate::plan::firewall::Fetched;
 use crate::process::site::Site;
 
 /// Between two attempts to propose the first configuration while the cluster forms.
@@ -53,6 +54,8 @@ pub(crate) struct Running {
     pub(crate) committed: Arc<Valid>,
     /// The leases of the DHCP clients.
     pub(crate) leases: dhcp::Leases,
+    /// The addresses from the host names and URLs of address-sets.
+    pub(crate) fetched: Arc<Fetched>,
     /// `committed` with `leases` added; the tasks read this.
     pub(crate) valid: Arc<Valid>,
 }
@@ -124,6 +127,7 @@ pub(super) fn load(
         reverted: fallback.map(|_| state.revision()),
         committed: Arc::clone(&valid),
         leases: dhcp::Leases::new(),
+        fetched: Arc::default(),
         valid,
     }))
 }

@@ -150,7 +150,7 @@ pub(super) async fn delete() -> Result<()> {
 }
 
 /// Rewrites a packet to `flow`. An ICMP error quotes the reverse of `flow`, and gets the addresses `outer`.
-fn translate(
+pub(super) fn translate(
     frame: &mut [u8],
     ip: &IpPacket,
     outer: (IpAddr, IpAddr),

@@ -41,6 +41,10 @@ pub(crate) enum Request {
     Multicast(multicast::Snapshot),
     /// Ends those of these sessions that the peer owns: their number, and the IDs of which it has a copy.
     DeleteSessions(Vec<types::SessionId>),
+    /// Waits briefly for the index of fetched copies to differ from this digest: `Option<(u64, Index)>`.
+    AddressSetIndex(Option<u64>),
+    /// A chunk of the copy with this checksum, from this range on: `Option<Bytes>`.
+    AddressSetRanges { checksum: u64, first: usize },
 }
 
 impl Request {

@@ -98,22 +98,24 @@ pub(super) fn start(
         records: parts.records.reader(),
         multicast: Arc::default(),
         record_collectors: watch::Sender::default(),
+        address_sets: parts.address_sets.clone(),
         dhcp,
         services,
         web: ops::web::Web::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
-    super::multicast::start(parts, &view, subsystem);
     Ok(start_api(parts, view, routing_orders, subsystem))
 }
 
-/// Starts the drill task and assembles the API backend.
+/// Starts the multicast, address-set and drill tasks, and assembles the API backend.
 fn start_api(
     parts: &Parts,
     view: NodeView,
     routing_orders: Outlet<crate::routing::Order>,
     subsystem: &mut Subsystem,
 ) -> Api {
+    super::multicast::start(parts, &view, subsystem);
+    super::address_sets::start(parts, &view, subsystem);
     Api {
         telemetry: Telemetry::new(view.clone()),
         view,
@@ -242,6 +244,7 @@ fn start_reconciler(
         running: sender,
         refused: None,
         leases,
+        fetched: parts.address_sets.subscribe(),
         shutdown: subsystem.shutdown(),
     };
     subsystem.spawn("reconcile", follow.run());

@@ -18,6 +18,9 @@ const CAUSES: &[(&str, &[&str])] = &[
     ("service-path-down", &["dhcp-no-lease", "gateway-down"]),
     ("next-hop", &["dhcp-no-lease", "gateway-down", "interfaces", "service-path-down"]),
     ("dns-no-resolver", &["next-hop"]),
+    ("address-set-missing", &["address-set-fetch-failed"]),
+    ("address-set-fetch-failed", &["dns-no-resolver", "next-hop"]),
+    ("address-set-file", &["storage"]),
     ("peer-unreachable", &["next-hop"]),
     ("routing", &["process-exited", "bgp-neighbor-down"]),
     ("standby", &[

@@ -35,4 +35,5 @@ pub use otlp::{Attribute, Record, Resource, instance_id};
 pub use prometheus::exposition;
 pub use propagation::PROPAGATOR;
 pub use queue::{Counts, ExportPriority, Signal};
+pub use tls::tls_connector;
 pub use trace::{Span, TraceId};

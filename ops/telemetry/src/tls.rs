@@ -14,15 +14,25 @@ use crate::Collector;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 pub(crate) async fn connector(collector: &Collector) -> Result<TlsConnector, String> {
+    let protocol = if collector.is_grpc { "h2" } else { "http/1.1" };
+    tls_connector(&collector.ca_file, collector.identity.as_ref(), protocol).await
+}
+
+/// A client for the ALPN `protocol` that trusts `ca_file`. `identity` names its own certificate file and key file.
+pub async fn tls_connector(
+    ca_file: &str,
+    identity: Option<&(String, String)>,
+    protocol: &str,
+) -> Result<TlsConnector, String> {
     let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(&collector.ca_file).await?);
+    roots.add_parsable_certificates(certificates(ca_file).await?);
     let builder = rustls::ClientConfig::builder_with_provider(Arc::new(
         rustls::crypto::ring::default_provider(),
     ))
     .with_safe_default_protocol_versions()
     .map_err(|error| error.to_string())?
     .with_root_certificates(roots);
-    let mut config = match &collector.identity {
+    let mut config = match identity {
         None => builder.with_no_client_auth(),
         Some((certificate_file, key_file)) => {
             let chain = certificates(certificate_file).await?;
@@ -33,7 +43,7 @@ pub(crate) async fn connector(collector: &Collector) -> Result<TlsConnector, Str
                 .map_err(|error| format!("{certificate_file}: {error}"))?
         }
     };
-    config.alpn_protocols = vec![if collector.is_grpc { "h2" } else { "http/1.1" }.into()];
+    config.alpn_protocols = vec![protocol.into()];
     Ok(Arc::new(config).into())
 }
 

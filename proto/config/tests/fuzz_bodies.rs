@@ -5,6 +5,8 @@
 
 #[path = "../fuzz/src/bootstrap.rs"]
 mod bootstrap;
+#[path = "../fuzz/src/fetched.rs"]
+mod fetched;
 #[path = "../fuzz/src/grammar.rs"]
 mod grammar;
 #[path = "../../wire/fuzz/src/mutation.rs"]
@@ -20,4 +22,9 @@ fn the_grammar_holds_its_claims_on_changed_seeds() {
 #[test]
 fn node_toml_holds_its_claims_on_changed_seeds() {
     mutation::on_changed_seeds("bootstrap", COUNT, bootstrap::run);
+}
+
+#[test]
+fn the_parsers_of_fetched_sets_hold_their_claims_on_changed_seeds() {
+    mutation::on_changed_seeds("fetched", COUNT, fetched::run);
 }

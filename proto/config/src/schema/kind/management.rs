@@ -102,16 +102,30 @@ pub(super) fn check_url(text: &str) -> Result<(), Fault> {
         .nth(2)
         .map_or(text.len(), |(at, _)| at);
     let (origin, path) = text.split_at(path_start);
-    // The path characters of RFC 3986.
-    let is_allowed =
-        |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:@".contains(&byte);
-    if check_origin(origin).is_ok() && path.len() <= 255 && path.bytes().all(is_allowed) {
+    if check_origin(origin).is_ok() && path.len() <= 255 && path.bytes().all(is_path_byte) {
         return Ok(());
     }
     Err(Fault::new(
         "it is not an http or https URL without a user name or query",
         "type one such as https://noc.example:9090/api/v1/otlp",
     ))
+}
+
+pub(super) fn check_url_with_query(text: &str) -> Result<(), Fault> {
+    let (url, query) = text.split_once('?').unwrap_or((text, ""));
+    let is_allowed = |byte| is_path_byte(byte) || b"?[]".contains(&byte);
+    if check_url(url).is_ok() && query.len() <= 1_024 && query.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(Fault::new(
+        "it is not an http or https URL without a user name or fragment",
+        "type one such as https://lists.example/drop.txt, with at most 255 characters of path and 1024 of query",
+    ))
+}
+
+/// The path characters of RFC 3986.
+fn is_path_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:@".contains(&byte)
 }
 
 pub(super) fn check_credential(text: &str) -> Result<(), Fault> {

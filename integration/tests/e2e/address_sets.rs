@@ -1,0 +1,210 @@
+//! Address-sets are filled from a URL and a host name through the data plane, and both nodes keep the last good copy.
+
+mod servers;
+
+use std::fmt::Write as _;
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{Files, Pair, reply, sockets, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::host::Change;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use serde_json::Value;
+
+use self::servers::Servers;
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(a_block_list_survives_bad_downloads_takeover_and_restart),
+    case!(half_a_million_prefixes_reach_both_nodes_over_ipv6).slow(),
+];
+
+const FIRST: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 21);
+const SECOND: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 23);
+const ADS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 25);
+const NEW_ADS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 27);
+const FAILED: &str = "address-set-fetch-failed";
+const UNAVAILABLE: &str = "503 Service Unavailable\r\n\r\n";
+const RULE: [&str; 2] = [
+    "firewall rule 10 destination bad",
+    "firewall rule 10 action reject",
+];
+
+fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -> Result<()> {
+    let ca_file = sandbox.directory().join("ca.pem");
+    let mut pair = from_setup(sandbox)?;
+    let servers = Servers::start(&pair.network.server, &ca_file)?;
+    for member in Member::ALL {
+        start(&mut pair, member, &ca_file)?;
+    }
+    let active = pair.ready()?;
+    let standby = active.other();
+
+    servers.respond(UNAVAILABLE);
+    servers.resolve_ads(Some(ADS));
+    let set = [
+        "router pair dns server 203.0.113.10",
+        "address-set bad url http://lists.example/moved",
+        "address-set bad host-name ads.example",
+        "address-set bad refresh-interval 5",
+    ];
+    pair.configure(active, &[set.as_slice(), &RULE].concat())?;
+    alarm_says(&pair, standby, "503")?;
+    let ha = pair.verdict(standby, "degraded")?.to_string();
+    ensure!(ha.contains("has not been downloaded"), "{ha}");
+
+    servers.serve_list(&format!("{FIRST} ; first\r\n"));
+    both_have(&pair, 2)?;
+    pair.verdict(active, "protected")?;
+    wait::until("the first list", || blocks(&pair, &[FIRST, ADS]).map(Some))?;
+    a_new_entry_ends_its_connection(&pair, &servers)?;
+
+    let all = [FIRST, SECOND, ADS, NEW_ADS];
+    servers.serve_list("<html>Try again later</html>\n");
+    alarm_says(&pair, active, "HTML")?;
+    servers.respond("200 OK\r\nContent-Length: 70000000\r\n\r\n");
+    alarm_says(&pair, active, "larger than 64 MiB")?;
+    // The certificate does not name this address.
+    pair.configure(active, &["address-set bad url https://203.0.113.10/"])?;
+    alarm_says(&pair, active, "certificate")?;
+    blocks(&pair, &all)?;
+    pair.verdict(active, "protected")?;
+    let url = "address-set bad url http://lists.example/list?key=1";
+    pair.configure(active, &[url])?;
+    ensure!(pair.ready()? == active, "the role has moved");
+
+    // The standby takes over without a quorum, and goes on downloading.
+    pair.kill(Member::Witness)?;
+    pair.kill(Member::Node(active))?;
+    pair.active(standby)?;
+    blocks(&pair, &all)?;
+    servers.serve_list(&format!("{SECOND}\n"));
+    let rest = [SECOND, ADS, NEW_ADS];
+    wait::until("the shorter list", || blocks(&pair, &rest).map(Some))?;
+
+    // It restarts alone while both servers fail, and its peer returns with the older list.
+    servers.respond(UNAVAILABLE);
+    servers.resolve_ads(None);
+    alarm_says(&pair, standby, "(and 1 more)")?;
+    pair.kill(Member::Node(standby))?;
+    start(&mut pair, Member::Node(standby), &ca_file)?;
+    pair.active(standby)?;
+    blocks(&pair, &rest)?;
+    start(&mut pair, Member::Node(active), &ca_file)?;
+    both_have(&pair, 3)?;
+    blocks(&pair, &rest)
+}
+
+fn a_new_entry_ends_its_connection(pair: &Pair, servers: &Servers) -> Result<()> {
+    let (mut client, mut server, _) = sockets::tcp_pair(&pair.network, SECOND.into())?;
+    let (mut other_client, mut other_server, _) = sockets::tcp_pair(&pair.network, SERVER.into())?;
+    sockets::bulk(&mut client, &mut server)?;
+    servers.serve_list(&format!("{FIRST}\n{SECOND}/32\n"));
+    servers.resolve_ads(Some(NEW_ADS));
+    both_have(pair, 4)?;
+    server.set_read_timeout(Some(Duration::from_secs(2)))?;
+    wait::until_true("the connection to end", || {
+        let passed = client
+            .write_all(b"x")
+            .and_then(|()| server.read_exact(&mut [0]));
+        Ok(passed.is_err())
+    })?;
+    sockets::bulk(&mut other_client, &mut other_server)
+}
+
+fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let servers = Servers::start(&pair.network.server, &sandbox.directory().join("ca.pem"))?;
+    let mut list = String::new();
+    for number in 0..500_000 {
+        let (high, low) = (0x100 + number / 1_000, number % 1_000 * 2);
+        writeln!(list, "2001:db8:{high:x}:{low:x}::/64")?;
+    }
+    servers.serve_list(&list);
+    let memory = |pair: &Pair, side| lab::process::memory_of(pair.process_id(Member::Node(side))?);
+    let before = [memory(&pair, Side::A)?, memory(&pair, Side::B)?];
+    let url = format!("address-set bad url http://[{SERVER_V6}]/list?key=1");
+    pair.configure(active, &[[url.as_str()].as_slice(), &RULE].concat())?;
+    // A debug build on a busy machine needs more than one timeout.
+    let attempt = || both_have(&pair, 500_000);
+    if !(0..4).any(|_| attempt().is_ok()) {
+        attempt()?;
+    }
+    ensure!(pair.ready()? == active, "the role has moved");
+    for (side, before) in Side::BOTH.into_iter().zip(before) {
+        let growth_mib = memory(&pair, side)?.saturating_sub(before) >> 20;
+        println!("node {} has grown by {growth_mib} MiB", side.name());
+        ensure!(growth_mib < 64, "{growth_mib} MiB");
+    }
+    Ok(())
+}
+
+/// A pair with the output of `tandem setup`, whose Linux has no route to the server.
+fn from_setup(sandbox: &Sandbox) -> Result<Pair> {
+    let words = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
+    let text = String::from_utf8(Command::new(TANDEM).args(words.split(' ')).output()?.stdout)?;
+    let edit = |name: &str, old: &str| if name == "site.conf" { &text } else { old }.to_owned();
+    let files = Files {
+        edit: &edit,
+        ..Files::default()
+    };
+    let pair = Pair::prepare(sandbox, TANDEM, files)?;
+    let addresses = [FIRST, SECOND, ADS, NEW_ADS].map(|it| Change::Address("wan0", net(it, 24)));
+    pair.network.server.apply(&addresses)?;
+    Ok(pair)
+}
+
+fn start(pair: &mut Pair, member: Member, ca_file: &Path) -> Result<()> {
+    let mut command = Command::new(TANDEM);
+    command.env("SSL_CERT_FILE", ca_file);
+    pair.start_by(member, command)
+}
+
+/// Checks that the client is refused by exactly the `expected` addresses.
+fn blocks(pair: &Pair, expected: &[Ipv4Addr]) -> Result<()> {
+    for address in [SERVER, FIRST, SECOND, ADS, NEW_ADS] {
+        let listener = sockets::listener(&pair.network.server, address.into())?;
+        let target = listener.local_addr()?;
+        let connect = || TcpStream::connect_timeout(&target, wait::WAIT_TIMEOUT);
+        let error = pair.network.client.run(connect)?.err().map(|it| it.kind());
+        let refusal = expected
+            .contains(&address)
+            .then_some(ErrorKind::ConnectionRefused);
+        ensure!(error == refusal, "{address}: {error:?}");
+    }
+    Ok(())
+}
+
+/// Waits until both nodes have the same `ranges` ranges.
+fn both_have(pair: &Pair, ranges: u64) -> Result<()> {
+    wait::until(&format!("{ranges} ranges on both nodes"), || {
+        let [a, b] = Side::BOTH.map(|side| -> Result<Value> {
+            let shown = pair.show(side, "firewall")?;
+            reply::list(&shown, "sets")
+                .first()
+                .cloned()
+                .context("no set")
+        });
+        let (a, b) = (a?, b?);
+        let count = a.get("fetched").and_then(Value::as_u64);
+        let is_same = a.get("checksum") == b.get("checksum");
+        ensure!(count == Some(ranges) && is_same, "a has {a}, b has {b}");
+        Ok(Some(()))
+    })
+}
+
+fn alarm_says(pair: &Pair, side: Side, words: &str) -> Result<()> {
+    wait::until(&format!("an alarm with '{words}'"), || {
+        let messages = pair.alarmed(side, FAILED)?;
+        ensure!(messages.iter().any(|it| it.contains(words)), "{messages:?}");
+        Ok(Some(()))
+    })
+}

@@ -1,0 +1,233 @@
+//! Downloads and parses a list over HTTP or HTTPS.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use bytes::Bytes;
+use config::fetched::list::{ListError, ListParser, MAX_BYTES};
+use futures::FutureExt as _;
+use http_body_util::{BodyExt as _, Empty};
+use hyper::body::{Body as _, Incoming};
+use hyper::client::conn::http1;
+use hyper::{Request, Response, StatusCode, Uri, header};
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use session::policy::{Range, address_ranges};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::resolver::Resolver;
+
+/// The time for a whole download, with its redirects.
+const TOTAL_TIMEOUT: Duration = Duration::from_mins(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for the TLS handshake, the response header and each piece of the body.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The head start of each address over the next one (RFC 8305 §5).
+const STAGGER: Duration = Duration::from_millis(250);
+/// The addresses of each family that are tried.
+const MAX_ADDRESSES: usize = 4;
+const MAX_REDIRECTS: usize = 5;
+const CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
+
+enum Reply {
+    List(Vec<Range>),
+    Redirect(String),
+}
+
+/// Returns the entries of the list at `url`. Errors name only the server, because a URL may hold a key.
+pub(super) async fn download(resolver: &Resolver, url: &str) -> Result<Vec<Range>> {
+    let mut uri: Uri = url.parse().context("invalid URL")?;
+    let follow = async {
+        for _ in 0..=MAX_REDIRECTS {
+            let host = uri.host().unwrap_or_default().to_owned();
+            match Box::pin(get(resolver, &uri)).await.context(host)? {
+                Reply::List(ranges) => return Ok(ranges),
+                Reply::Redirect(location) => uri = redirected(&uri, &location)?,
+            }
+        }
+        bail!("more than {MAX_REDIRECTS} redirects")
+    };
+    let result = timeout(TOTAL_TIMEOUT, follow).await;
+    result.map_err(|_| anyhow!("not finished within {TOTAL_TIMEOUT:?}"))?
+}
+
+/// Resolves `location` against `base` (RFC 3986 §5.2). The server removes any dot segments.
+fn redirected(base: &Uri, location: &str) -> Result<Uri> {
+    let scheme = base.scheme_str().unwrap_or_default();
+    let authority = base.authority().context("the URL has no host")?;
+    let first_segment = location.split(['/', '?', '#']).next().unwrap_or_default();
+    let text = if first_segment.contains(':') {
+        location.to_owned()
+    } else if location.starts_with("//") {
+        format!("{scheme}:{location}")
+    } else if location.starts_with('/') {
+        format!("{scheme}://{authority}{location}")
+    } else if location.starts_with('?') {
+        format!("{scheme}://{authority}{}{location}", base.path())
+    } else {
+        let (folder, _) = base.path().rsplit_once('/').unwrap_or_default();
+        format!("{scheme}://{authority}{folder}/{location}")
+    };
+    let uri: Uri = text.parse().context("redirect to an invalid URL")?;
+    match uri.scheme_str() {
+        Some("https") => Ok(uri),
+        Some("http") if scheme == "http" => Ok(uri),
+        Some("http") => bail!("redirect from https to http"),
+        _ => bail!("redirect to a URL that is neither http nor https"),
+    }
+}
+
+async fn get(resolver: &Resolver, uri: &Uri) -> Result<Reply> {
+    let is_tls = uri.scheme_str() == Some("https");
+    let host = uri.host().context("the URL has no host")?;
+    let host = host.trim_matches(['[', ']']);
+    let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+    let addresses = match host.parse::<IpAddr>() {
+        Ok(address) => vec![address],
+        Err(_) => resolver.resolve(host).await?.0,
+    };
+    let mut attempts = Vec::new();
+    for is_ipv4 in [true, false] {
+        let family = addresses.iter().filter(|it| it.is_ipv4() == is_ipv4);
+        for &address in family.take(MAX_ADDRESSES) {
+            let delay = STAGGER * u32::try_from(attempts.len())?;
+            let attempt = async move {
+                tokio::time::sleep(delay).await;
+                resolver.link.tcp(SocketAddr::new(address, port)).await
+            };
+            attempts.push(attempt.boxed());
+        }
+    }
+    let connected = timeout(CONNECT_TIMEOUT, futures::future::select_ok(attempts)).await;
+    let connected = connected.map_err(|_| anyhow!("no answer on port {port}"))?;
+    let ((stream, _admission), others) = connected?;
+    drop(others);
+    if !is_tls {
+        return exchange(stream, uri).await;
+    }
+    let ca_file = std::env::var("SSL_CERT_FILE").unwrap_or_else(|_| CA_FILE.to_owned());
+    let connector = telemetry::tls_connector(&ca_file, None, "http/1.1").await;
+    let name = ServerName::try_from(host.to_owned())?;
+    let handshake = connector.map_err(anyhow::Error::msg)?.connect(name, stream);
+    exchange(patiently(handshake).await??, uri).await
+}
+
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    uri: &Uri,
+) -> Result<Reply> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let mut tasks = JoinSet::new();
+    tasks.spawn(connection);
+    let host = uri.host().unwrap_or_default();
+    let port = uri.port().map(|it| format!(":{it}")).unwrap_or_default();
+    let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
+    let request = Request::get(format!("{}{query}", uri.path()))
+        .header(header::HOST, format!("{host}{port}"))
+        .header(
+            header::USER_AGENT,
+            concat!("tandem/", env!("CARGO_PKG_VERSION")),
+        )
+        .header(header::ACCEPT, "*/*")
+        .header(header::ACCEPT_ENCODING, "identity")
+        .body(Empty::<Bytes>::new())?;
+    let response = patiently(sender.send_request(request)).await??;
+    let status = response.status();
+    if let Some(location) = response.headers().get(header::LOCATION)
+        && status.is_redirection()
+    {
+        return Ok(Reply::Redirect(location.to_str()?.to_owned()));
+    }
+    ensure!(status == StatusCode::OK, "HTTP status {status}");
+    read_list(response, host).await.map(Reply::List)
+}
+
+async fn read_list(response: Response<Incoming>, host: &str) -> Result<Vec<Range>> {
+    // hyper reports a body that ends before its length or its last chunk.
+    let is_framed = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING]
+        .iter()
+        .any(|it| response.headers().contains_key(it));
+    let mut body = response.into_body();
+    ensure!(body.size_hint().lower() <= MAX_BYTES, ListError::TooLarge);
+    let mut ranges = Vec::new();
+    let mut parser = ListParser::new(|first, last| ranges.extend(address_ranges(first, last)));
+    while let Some(frame) = patiently(body.frame()).await? {
+        if let Some(piece) = frame.context("the list is truncated")?.data_ref() {
+            parser.feed(piece)?;
+        }
+    }
+    let skipped = parser.finish(is_framed)?;
+    if skipped > 0 {
+        tracing::warn!(host, skipped, "a downloaded list has invalid lines");
+    }
+    Ok(ranges)
+}
+
+async fn patiently<T>(step: impl Future<Output = T>) -> Result<T> {
+    let result = timeout(IDLE_TIMEOUT, step).await;
+    result.map_err(|_| anyhow!("no data for {IDLE_TIMEOUT:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_is_resolved_and_never_leaves_tls() {
+        let base: Uri = "https://a.example:8443/x/list?v=1".parse().unwrap();
+        for (location, expected) in [
+            ("https://b.example/y", Some("https://b.example/y")),
+            ("//b.example/y", Some("https://b.example/y")),
+            ("/y?u=http://c", Some("https://a.example:8443/y?u=http://c")),
+            ("y", Some("https://a.example:8443/x/y")),
+            ("?v=2", Some("https://a.example:8443/x/list?v=2")),
+            ("http://a.example/y", None),
+            ("ftp://a.example/y", None),
+        ] {
+            let found = redirected(&base, location).ok().map(|it| it.to_string());
+            assert_eq!(found.as_deref(), expected, "{location}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_whole_successful_response_is_a_list() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+        for (response, error) in [
+            ("200 OK\r\nContent-Length: 9\r\n\r\n192.0.2.1", ""),
+            ("200 OK\r\n\r\n192.0.2.1\n", ""),
+            ("200 OK\r\n\r\n192.0.2.1", "middle of a line"),
+            (
+                "200 OK\r\nContent-Length: 20\r\n\r\n192.0.2.1\n",
+                "truncated",
+            ),
+            (
+                "200 OK\r\nTransfer-Encoding: chunked\r\n\r\na\r\n192.0.2.1\n\r\n",
+                "truncated",
+            ),
+            ("200 OK\r\nContent-Length: 67108865\r\n\r\n", "64 MiB"),
+            ("206 Partial Content\r\n\r\n192.0.2.1\n", "206"),
+        ] {
+            let (client, mut server) = tokio::io::duplex(4_096);
+            let serve = async move {
+                server.read_u8().await.unwrap();
+                let text = format!("HTTP/1.1 {response}");
+                server.write_all(text.as_bytes()).await.unwrap();
+            };
+            let uri = "http://a.example?v=4".parse().unwrap();
+            match tokio::join!(exchange(client, &uri), serve).0 {
+                Ok(reply) => assert!(
+                    error.is_empty() && matches!(reply, Reply::List(it) if it.len() == 1),
+                    "{response}"
+                ),
+                Err(found) => assert!(
+                    !error.is_empty() && found.to_string().contains(error),
+                    "{response}: {found:#}"
+                ),
+            }
+        }
+    }
+}

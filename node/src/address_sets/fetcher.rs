@@ -1,0 +1,267 @@
+//! Refreshes each list and host name on a thread that exists only while the node is active.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use config::fetched::copy::Origin;
+use forwarding::PuntHandle;
+use runtime::Clock;
+use session::policy::{RangeSet, address_key};
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::task::JoinSet;
+use types::Instant;
+
+use super::AddressSetTask;
+use super::download::download;
+use super::resolver::Resolver;
+use super::state::{Key, SetCopy, Source, State};
+use crate::local_services::ClientLink;
+
+const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The bounds of the pause after a failure, which doubles each time.
+const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
+/// The bounds of the time between two lookups of a name. Between them, its TTL applies.
+const LOOKUP_INTERVAL: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(5));
+/// How long an address stays after the end of its TTL, for clients that have cached it.
+const GRACE: Duration = Duration::from_mins(15);
+const MAX_TTL: Duration = Duration::from_hours(24);
+const MAX_ADDRESSES_PER_NAME: usize = 256;
+const PARALLEL_DOWNLOADS: usize = 2;
+const PARALLEL_LOOKUPS: usize = 32;
+
+/// Starts and stops the thread. It never returns.
+pub(super) async fn supervise(task: &AddressSetTask) {
+    let state = &task.sets.state;
+    let should_run = || task.roles.is_active() && !state.borrow().sources.is_empty();
+    loop {
+        task.until_needed().await;
+        if !should_run() {
+            tokio::time::sleep(ROLE_POLL_INTERVAL).await;
+            continue;
+        }
+        let (stop, stopped) = oneshot::channel::<()>();
+        let (done, ended) = oneshot::channel();
+        let (punt, shared, clock) = (task.punt.clone(), state.clone(), task.clock);
+        let thread = std::thread::Builder::new().name("address-sets".to_owned());
+        let started = thread.spawn(move || drop(done.send(run(punt, shared, clock, stopped))));
+        while !stop.is_closed() && should_run() {
+            tokio::time::sleep(ROLE_POLL_INTERVAL).await;
+        }
+        drop(stop);
+        let result = match started {
+            Ok(_detached) => ended.await.unwrap_or_else(|error| Err(error.into())),
+            Err(error) => Err(error.into()),
+        };
+        if let Err(error) = result {
+            let error = format!("cannot open connections: {error:#}");
+            state.send_modify(|state| {
+                let keys = state.sources.keys().cloned();
+                state.outcomes = keys.map(|key| (key, Some(error.clone()))).collect();
+            });
+            tokio::time::sleep(RETRY.0).await;
+        }
+        if !should_run() {
+            state.send_modify(|it| it.outcomes.clear());
+        }
+    }
+}
+
+/// The body of the thread.
+fn run(
+    punt: PuntHandle,
+    state: watch::Sender<State>,
+    clock: Clock,
+    stopped: oneshot::Receiver<()>,
+) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        let (link, carry) = ClientLink::enter(punt).await?;
+        let fetcher = Fetcher {
+            resolver: Resolver {
+                link,
+                servers: Vec::new(),
+            },
+            state,
+            clock,
+            downloads: Arc::new(Semaphore::new(PARALLEL_DOWNLOADS)),
+            lookups: Arc::new(Semaphore::new(PARALLEL_LOOKUPS)),
+        };
+        tokio::select! {
+            error = carry => Err(error.into()),
+            () = fetcher.follow_sources() => Ok(()),
+            _ = stopped => Ok(()),
+        }
+    })
+}
+
+#[derive(Clone)]
+struct Fetcher {
+    resolver: Resolver,
+    state: watch::Sender<State>,
+    clock: Clock,
+    downloads: Arc<Semaphore>,
+    lookups: Arc<Semaphore>,
+}
+
+impl Fetcher {
+    /// Runs one task for each source, and restarts it when its settings or the resolvers change.
+    async fn follow_sources(mut self) {
+        let mut changes = self.state.subscribe();
+        let mut tasks = BTreeMap::<Key, (Source, JoinSet<()>)>::new();
+        loop {
+            {
+                let state = changes.borrow_and_update();
+                if state.resolvers != self.resolver.servers {
+                    self.resolver.servers.clone_from(&state.resolvers);
+                    tasks.clear();
+                }
+                tasks.retain(|key, (source, _)| state.sources.get(key) == Some(source));
+                for (key, source) in &state.sources {
+                    if !tasks.contains_key(key) {
+                        let mut task = JoinSet::new();
+                        task.spawn(self.clone().refresh(key.clone(), source.clone()));
+                        tasks.insert(key.clone(), (source.clone(), task));
+                    }
+                }
+            }
+            let _the_sender_is_in_self = changes.changed().await;
+        }
+    }
+
+    async fn refresh(self, key: Key, source: Source) {
+        let (mut retry, mut expiries) = (RETRY.0, Expiries::default());
+        loop {
+            let result = match &key {
+                Key::List(_) => {
+                    let result = self.fetch_list(&key, &source).await;
+                    result.context("cannot download the list")
+                }
+                Key::Host(name) => {
+                    let result = self.fetch_host(&key, name, &mut expiries).await;
+                    result.with_context(|| format!("cannot resolve {name}"))
+                }
+            };
+            let error = result.as_ref().err().map(|it| format!("{it:#}"));
+            let has_changed = self.state.send_if_modified(|state| {
+                state.outcomes.insert(key.clone(), error.clone()).as_ref() != Some(&error)
+            });
+            if let Some(error) = error.filter(|_| has_changed) {
+                tracing::warn!(%key, %error, "fetch failed; the last copy stays in use");
+            }
+            let pause = match (&result, &key) {
+                (Ok(pause), _) => *pause,
+                (Err(_), Key::List(_)) => retry.min(source.interval),
+                (Err(_), Key::Host(_)) => retry.min(LOOKUP_INTERVAL.1 / 10),
+            };
+            retry = result.map_or((retry * 2).min(RETRY.1), |_| RETRY.0);
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Returns the time until the next download.
+    async fn fetch_list(&self, key: &Key, source: &Source) -> Result<Duration> {
+        let _turn = self.downloads.acquire().await?;
+        let ranges = download(&self.resolver, &source.url).await?;
+        let origin = self.origin(&source.url);
+        let build = move || SetCopy::new(origin, ranges.into_iter().collect());
+        self.record(key, tokio::task::spawn_blocking(build).await?)?;
+        Ok(source.interval)
+    }
+
+    /// Returns the time until the next lookup.
+    async fn fetch_host(&self, key: &Key, name: &str, expiries: &mut Expiries) -> Result<Duration> {
+        let _turn = self.lookups.acquire().await?;
+        let (addresses, ttl) = self.resolver.resolve(name).await?;
+        let old = self.state.borrow().copies.get(key).cloned();
+        let old = old.map(|it| it.ranges).unwrap_or_default();
+        let new = expiries.update(&old, &addresses, ttl, self.clock.now());
+        if new != *old {
+            self.record(key, SetCopy::new(self.origin(""), new))?;
+        }
+        Ok(ttl.clamp(LOOKUP_INTERVAL.0, LOOKUP_INTERVAL.1))
+    }
+
+    fn origin(&self, url: &str) -> Origin {
+        Origin {
+            version: 0,
+            fetched_unix_ms: self.clock.unix_millis(),
+            url: url.to_owned(),
+        }
+    }
+
+    fn record(&self, key: &Key, copy: SetCopy) -> Result<()> {
+        let mut result = Ok(());
+        self.state.send_modify(|it| result = it.record(key, copy));
+        result.map_err(anyhow::Error::msg)
+    }
+}
+
+/// When each address of a name leaves its copy.
+#[derive(Default)]
+struct Expiries(BTreeMap<u128, Instant>);
+
+impl Expiries {
+    /// Returns the addresses of `answer`, and those of `old` that are within their grace period.
+    ///
+    /// The period of an address from the peer or the disk starts when this node first sees it.
+    fn update(
+        &mut self,
+        old: &RangeSet,
+        answer: &[IpAddr],
+        ttl: Duration,
+        now: Instant,
+    ) -> RangeSet {
+        let end = now + ttl.min(MAX_TTL) + GRACE;
+        // If both nodes fetch, neither may restore what the other has expired.
+        self.0.retain(|key, _| old.contains(*key));
+        let inherited = old.ranges().iter().flat_map(|it| it.0..=it.1);
+        for key in inherited.take(MAX_ADDRESSES_PER_NAME) {
+            self.0.entry(key).or_insert(end);
+        }
+        let current: Vec<_> = answer.iter().copied().map(address_key).collect();
+        for &key in &current {
+            let known = self.0.entry(key).or_insert(end);
+            *known = end.max(*known);
+        }
+        let mut kept: Vec<_> = std::mem::take(&mut self.0).into_iter().collect();
+        kept.retain(|(_, end)| *end > now);
+        kept.sort_by_cached_key(|(key, end)| std::cmp::Reverse((current.contains(key), *end)));
+        self.0.extend(kept.into_iter().take(MAX_ADDRESSES_PER_NAME));
+        self.0.keys().map(|it| (*it, *it)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_stays_for_its_ttl_and_the_grace_period_also_after_a_takeover() {
+        let [one, two] = [1, 2].map(|it| IpAddr::from([192, 0, 2, it]));
+        let (ttl, start) = (Duration::from_mins(1), Instant::START);
+        let inherited = Expiries::default().update(&RangeSet::default(), &[one], ttl, start);
+        let mut expiries = Expiries::default();
+        let both = expiries.update(&inherited, &[two], ttl, start);
+        assert_eq!(both.ranges(), [(address_key(one), address_key(two))]);
+        assert_eq!(expiries.update(&both, &[two], ttl, start + GRACE), both);
+        let last = expiries.update(&both, &[two], ttl, start + GRACE + ttl);
+        assert_eq!(last.ranges(), [(address_key(two), address_key(two))]);
+    }
+
+    #[test]
+    fn a_rotating_name_keeps_its_newest_addresses() {
+        let (mut expiries, mut set) = (Expiries::default(), RangeSet::default());
+        for step in 0..300_u16 {
+            let address = IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, step, 1]);
+            let now = Instant::START + Duration::from_secs(step.into());
+            set = expiries.update(&set, &[address], Duration::ZERO, now);
+            assert!(set.contains(address_key(address)));
+        }
+        assert_eq!(set.ranges().len(), MAX_ADDRESSES_PER_NAME);
+    }
+}

@@ -1,0 +1,37 @@
+//! Gives the same bytes to the parsers of lists, stored copies and DNS responses.
+
+use config::fetched::copy::{self, Origin};
+use config::fetched::dns::{A, AAAA, Query, Response};
+use config::fetched::list::ListParser;
+
+/// Checks one input.
+///
+/// # Panics
+/// If a parser breaks one of its claims.
+pub fn run(data: &[u8]) {
+    let parse = |piece_len: usize| {
+        let mut entries = Vec::new();
+        let mut parser = ListParser::new(|first, last| entries.push((first, last)));
+        data.chunks(piece_len).try_for_each(|it| parser.feed(it))?;
+        parser.finish(true).map(|skipped| (skipped, entries))
+    };
+    let whole = parse(data.len().max(1));
+    assert_eq!(whole, parse(3));
+    for (first, last) in whole.map(|it| it.1).unwrap_or_default() {
+        assert!(first <= last && first.is_ipv4() == last.is_ipv4());
+    }
+
+    let mut ranges = Vec::new();
+    let _keeps_the_valid_ranges = copy::decode_ranges(data, &mut ranges);
+    let (origin, ranges) = copy::read(data).unwrap_or((Origin::default(), ranges));
+    let mut file = Vec::new();
+    copy::write(&mut file, &origin, &ranges).unwrap();
+    assert_eq!(copy::read(&file), Ok((origin, ranges)));
+
+    for kind in [A, AAAA] {
+        let query = Query::new(7, "a.example", kind).unwrap();
+        if let Some(Response::Addresses { addresses, .. }) = query.response(data) {
+            assert!(addresses.iter().all(|it| it.is_ipv4() == (kind == A)));
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Parsers for the data that fills an address-set: downloaded lists, DNS answers and stored copies.
+
+pub mod copy;
+pub mod dns;
+pub mod list;
