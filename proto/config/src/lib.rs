@@ -11,6 +11,7 @@ pub mod bootstrap;
 mod candidate;
 mod compatibility;
 pub mod edit;
+pub mod fetched;
 mod findings;
 mod grammar;
 pub mod json;

@@ -19,6 +19,7 @@ pub mod authority;
 pub mod bgp;
 pub mod condition;
 pub mod dhcp;
+pub mod firewall;
 pub mod host_service;
 pub mod interface;
 pub mod kind;
@@ -37,6 +38,7 @@ pub mod session_records;
 pub mod sessions;
 pub mod telemetry;
 
+pub use kind::term::TermKind;
 pub use kind::{Fault, Kind};
 
 /// What a branch holds.

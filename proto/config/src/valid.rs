@@ -8,6 +8,7 @@ mod access;
 mod api;
 mod authority;
 mod dhcp;
+mod firewall;
 mod host_service;
 mod interface;
 mod lease;
@@ -32,6 +33,10 @@ pub use authority::{
     TransportStateEnforcement,
 };
 pub use dhcp::{Dhcp, DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpRelay, DhcpServer};
+pub use firewall::{
+    AddressSet, Addresses, Assertion, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol,
+    PortSet, Ports, RateScope, Reaches, RuleAction, Term,
+};
 pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use lease::LeasedAddress;

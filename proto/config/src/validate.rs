@@ -9,6 +9,7 @@ mod build;
 mod device;
 mod dhcp;
 mod expand;
+mod firewall;
 mod generated;
 mod global_id;
 mod group;
@@ -127,6 +128,7 @@ fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut F
     tenant::check(authority, routers, findings);
     session_records::check(authority, findings);
     service::check(authority, findings);
+    firewall::check(authority, routers, findings);
     multicast::check(authority, routers, findings);
     peer::check_securities(authority, findings);
     access::check(authority, findings);

@@ -10,10 +10,11 @@ use types::{EnforcedMss, MacAddr, Name};
 use crate::candidate::{Block, Word};
 use crate::keyword::{self, Keyword};
 use crate::problem::{Problem, Severity};
+use crate::schema::kind::term::Parse;
 use crate::schema::{Branch, Fault, Kind, Leaf, Presence};
 use crate::secrets::shown;
 use crate::text::{self, excerpt};
-use crate::valid::Source;
+use crate::valid::{Addresses, Ports, Source, Term};
 
 /// Most known names among which the one that was meant is looked for: each costs some time, and many
 /// lines may be wrong.
@@ -211,6 +212,8 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         Kind::Percentage => text::percentage(text).map(|it| it.to_string()),
         Kind::Span => parse_span(text).map(span_words),
         Kind::Metric => Metric::find(text).map(Metric::id),
+        Kind::Member(kind) | Kind::Condition(kind) => kind.spell_negatable(text).ok(),
+        Kind::HostName => Some(text.trim_end_matches('.').to_ascii_lowercase()),
         Kind::Flag
         | Kind::Text
         | Kind::Pattern
@@ -223,6 +226,7 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         | Kind::Device
         | Kind::Origin
         | Kind::Url
+        | Kind::UrlWithQuery
         | Kind::Credential
         | Kind::Path
         | Kind::Password
@@ -302,6 +306,24 @@ impl Value for Source {
             tenant: Some(Name::from(tenant)),
             prefix,
         })
+    }
+}
+
+impl<T: Parse> Value for Term<T> {
+    fn read(text: &str) -> Option<Self> {
+        Self::parse(text).ok()
+    }
+}
+
+impl Value for Addresses {
+    fn read(text: &str) -> Option<Self> {
+        Self::parse(text).ok()
+    }
+}
+
+impl Value for Ports {
+    fn read(text: &str) -> Option<Self> {
+        Self::parse(text).ok()
     }
 }
 

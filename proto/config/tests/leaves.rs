@@ -179,10 +179,14 @@ fn values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String>
         | Kind::Text
         | Kind::Pattern
         | Kind::Source => owned(&["other", "2"]),
+        Kind::Member(_) | Kind::Condition(_) => {
+            owned(&["192.0.2.99", "99", "!lan", "echo-request"])
+        }
+        Kind::HostName => owned(&["other.example"]),
         Kind::Prefix => owned(&["10.9.0.0/16"]),
         Kind::Address => owned(&["192.0.2.99", "203.0.113.99", "198.18.0.99"]),
         Kind::Mac => owned(&["02:00:00:00:00:63"]),
-        Kind::Origin | Kind::Url => owned(&["https://other.example"]),
+        Kind::Origin | Kind::Url | Kind::UrlWithQuery => owned(&["https://other.example"]),
         Kind::Path => owned(&["/other"]),
         Kind::Password | Kind::Credential => vec!["o".repeat(32), "other".to_owned()],
         Kind::Hash(method) => vec![format!("{method}{}", "o".repeat(64))],

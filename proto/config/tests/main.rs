@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod edit;
+mod fetched;
 mod fuzz_bodies;
 mod grammar;
 mod leaves;

@@ -17,10 +17,12 @@ impl ClusterVersion {
     pub const V15: Self = Self(15);
     /// Adds the settings of a site gateway: VLANs, destination NAT, several uplinks and local services.
     pub const V16: Self = Self(16);
+    /// Adds firewall rules, assertions, and address and port sets.
+    pub const V17: Self = Self(17);
     /// The oldest version that this build supports.
     pub const OLDEST: Self = Self::V13;
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self::V16;
+    pub const NEWEST: Self = Self::V17;
 }
 
 /// The version of a cluster that has committed none.

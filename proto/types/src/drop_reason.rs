@@ -100,6 +100,10 @@ drop_reasons! {
     NatNoPool "nat-no-pool" "The source NAT pool has no entry for the session's tenant and address family.",
     MulticastNoReceiver "multicast-no-receiver" "No other interface has a permitted receiver for the multicast group and source.",
     MulticastLimit "multicast-limit" "An IGMP or MLD join exceeded the membership limit of the interface or the router.",
+    FirewallDropped "firewall-dropped" "A firewall rule with action drop matches the flow.",
+    FirewallRejected "firewall-rejected" "A firewall rule with action reject matches the flow; the sender gets a TCP reset or an ICMP error.",
+    FirewallRateLimited "firewall-rate-limited" "A firewall rule allows the flow, but its rate-limit for new sessions is used up.",
+    InnerDestination "inner-destination" "The destination is in an inner network, and its service would send it to an uplink.",
 }
 
 impl fmt::Display for DropReason {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use super::{Block, UNINDEXED, Word};
 use crate::schema::Branch;
+use crate::schema::firewall::RULE;
 
-/// The blocks of one branch, in the order of typing; a container has at most one.
+/// The blocks of one branch, in the order of typing, or of their numbers for firewall rules; a container has at most one.
 ///
 /// Clones share each block until one of them changes it, so copying and comparing a tree is cheap.
 #[derive(Clone, Debug)]
@@ -82,17 +83,23 @@ impl Entries {
         beside: &[Word],
         place: impl FnOnce(Option<usize>) -> usize,
     ) {
-        if let Some(block) = (keys != beside).then(|| self.take(keys)).flatten() {
-            let place = place(self.place(beside)).min(self.blocks.len());
-            if let Some(places) = self.places.as_mut().map(Arc::make_mut) {
+        let is_movable = keys != beside && !self.is_of(&RULE);
+        if let Some(block) = is_movable.then(|| self.take(keys)).flatten() {
+            self.insert(place(self.place(beside)).min(self.blocks.len()), block);
+        }
+    }
+
+    fn insert(&mut self, place: usize, block: Arc<Block>) -> &mut Arc<Block> {
+        if let Some(places) = self.places.as_mut().map(Arc::make_mut) {
+            if place < self.blocks.len() {
                 places
                     .values_mut()
                     .filter(|it| **it >= place)
                     .for_each(|it| *it += 1);
-                places.insert(block.keys.clone(), place);
             }
-            self.blocks.insert(place, block);
+            places.insert(block.keys.clone(), place);
         }
+        self.blocks.insert_mut(place, block)
     }
 
     /// The block with these keys: the one that is there, or one that `make` makes.
@@ -113,9 +120,14 @@ impl Entries {
                 self.iter().map(|it| it.keys.clone()).zip(0..).collect(),
             ));
         }
-        if let Some(places) = &mut self.places {
-            Arc::make_mut(places).insert(keys.to_vec(), self.blocks.len());
-        }
-        Arc::make_mut(self.blocks.push_mut(Arc::new(make(self.branch, keys))))
+        let block = make(self.branch, keys);
+        let number = |it: &Block| (it.key().len(), it.key().to_owned());
+        let place = if self.is_of(&RULE) {
+            self.blocks
+                .partition_point(|it| number(it) < number(&block))
+        } else {
+            self.blocks.len()
+        };
+        Arc::make_mut(self.insert(place, Arc::new(block)))
     }
 }

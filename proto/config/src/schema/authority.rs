@@ -4,7 +4,7 @@ use types::ClusterVersion;
 
 use super::router::ROUTER;
 use super::{Branch, Disturbs, Item, Kind, Leaf};
-use super::{access, alarm, metrics, peer};
+use super::{access, alarm, firewall, metrics, peer};
 use crate::keyword::words;
 use crate::valid::{Permission, Scope, SourceNat, TransportProtocol, TransportStateEnforcement};
 
@@ -282,6 +282,9 @@ pub static AUTHORITY: Branch = Branch {
         Item::Branch(&SESSION_TYPE),
         Item::Branch(&SERVICE),
         Item::Branch(&SERVICE_POLICY),
+        Item::Branch(&firewall::ADDRESS_SET),
+        Item::Branch(&firewall::PORT_SET),
+        Item::Branch(&firewall::FIREWALL),
         Item::Branch(&peer::SECURITY),
         Item::Branch(&peer::SESSION_RECOVERY),
         Item::Branch(&metrics::METRICS_PROFILE),

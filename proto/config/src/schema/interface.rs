@@ -34,7 +34,7 @@ pub static INTERFACE_NAME: Leaf = Leaf::new(
 pub static DEVICE_ENABLED: Leaf = Leaf::new(
     "enabled",
     Kind::Flag,
-    "Whether the port is used; of a shared one, switch off both halves.",
+    "Whether the port is used. A disabled port stays closed to the node's Linux. Disable a shared port on both nodes.",
 )
 .default("true")
 .disturbs(Disturbs::Interface);

@@ -1,6 +1,7 @@
 //! Value types of leaves, and the errors for invalid values.
 
 mod management;
+pub(crate) mod term;
 
 use std::net::IpAddr;
 
@@ -8,6 +9,7 @@ use ipnet::IpNet;
 use types::MacAddr;
 
 use crate::text;
+use term::TermKind;
 
 /// Which values are values.
 #[derive(Clone, Copy, Debug)]
@@ -52,12 +54,20 @@ pub enum Kind {
     Mac,
     /// A tenant, a prefix, or `tenant@prefix`.
     Source,
+    /// A member of a set.
+    Member(TermKind),
+    /// A value of a firewall condition, which a leading `!` negates.
+    Condition(TermKind),
+    /// A DNS name.
+    HostName,
     /// What follows the host in a URL (RFC 9112 §3.2.1).
     Path,
     /// The beginning of a URL, up to its port (RFC 6454 §6.2).
     Origin,
     /// An origin with an optional path.
     Url,
+    /// The same with an optional query.
+    UrlWithQuery,
     /// A secret value of an HTTP header.
     Credential,
     /// A word that both ends of a connection know.
@@ -131,14 +141,12 @@ impl Kind {
             Self::DottedName => check_name(text, "_-."),
             Self::Device => check_device(text),
             Self::Prefix => check_prefix(text),
-            Self::Address => text.parse::<IpAddr>().map(|_| ()).map_err(|_| {
-                Fault::new(
-                    "it is not an IP address",
-                    "type one such as 192.0.2.1 or 2001:db8::1",
-                )
-            }),
+            Self::Address => check_address(text),
             Self::Mac => check_mac(text),
             Self::Source => check_source(text),
+            Self::Member(kind) => kind.spell(text).map(drop),
+            Self::Condition(kind) => kind.spell_negatable(text).map(drop),
+            Self::HostName => term::check_host_name(text),
             Self::Path => check_path(text),
             _ if self.is_secret() && text == crate::secrets::HIDDEN => Err(Fault::new(
                 "it is a placeholder for a secret, but the cluster has none at this path",
@@ -147,6 +155,7 @@ impl Kind {
             Self::Password => check_password(text),
             Self::Hash(method) => management::check_hash(text, method),
             Self::Url => management::check_url(text),
+            Self::UrlWithQuery => management::check_url_with_query(text),
             Self::Credential => management::check_credential(text),
             Self::Origin => management::check_origin(text),
             Self::Span => management::check_span(text),
@@ -179,8 +188,11 @@ impl Kind {
             Self::Address => "IP address".to_owned(),
             Self::Mac => "MAC address".to_owned(),
             Self::Source => "tenant, prefix, tenant@prefix".to_owned(),
+            Self::Member(kind) => kind.describe(),
+            Self::Condition(kind) => format!("{}; ! negates", kind.describe()),
+            Self::HostName => "DNS name".to_owned(),
             Self::Path => "path of a URL".to_owned(),
-            Self::Url => "URL".to_owned(),
+            Self::Url | Self::UrlWithQuery => "URL".to_owned(),
             Self::Credential => "secret text".to_owned(),
             Self::Origin => "URL without a path".to_owned(),
             Self::Password => "password".to_owned(),
@@ -310,6 +322,15 @@ fn check_prefix(text: &str) -> Result<(), Fault> {
             format!("did you mean {}?", prefix.trunc()),
         ))
     }
+}
+
+fn check_address(text: &str) -> Result<(), Fault> {
+    text.parse::<IpAddr>().map(drop).map_err(|_| {
+        Fault::new(
+            "it is not an IP address",
+            "type one such as 192.0.2.1 or 2001:db8::1",
+        )
+    })
 }
 
 fn check_mac(text: &str) -> Result<(), Fault> {

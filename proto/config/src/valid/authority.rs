@@ -17,6 +17,8 @@ pub struct Authority {
     pub tenants: Vec<Tenant>,
     /// Destinations on offer; those with `enabled false` are left out.
     pub services: Vec<Service>,
+    /// Ordered rules, which decide before the access policies of services.
+    pub firewall: super::Firewall,
     /// Idle timeouts.
     pub session_types: SessionTypes,
     /// Named behaviours that services refer to.

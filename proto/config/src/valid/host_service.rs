@@ -14,6 +14,8 @@ pub struct HostService {
     pub kind: HostServiceType,
     /// The address that it is limited to, together with that address's utility address.
     pub address: Option<IpAddr>,
+    /// A disabled entry has no `access`, and closes what an entry of the interface opens.
+    pub is_enabled: bool,
     /// The TCP and UDP ports of a custom service.
     pub transports: Vec<Transport>,
     /// The most specific source decides. A sender that matches none is denied.

@@ -271,6 +271,8 @@ pub struct Node {
     pub api_address: Option<IpAddr>,
     /// Its ports; those with `enabled false` are left out.
     pub device_interfaces: Vec<DeviceInterface>,
+    /// The Linux devices of the ports with `enabled false`, except host interfaces and devices that an enabled port uses.
+    pub disabled_devices: Vec<String>,
 }
 
 /// How many session processors a node runs.

@@ -5,6 +5,7 @@
 mod access;
 mod api;
 mod authority;
+mod firewall;
 mod host_service;
 mod interface;
 mod monitoring;

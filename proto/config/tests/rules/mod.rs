@@ -14,6 +14,7 @@ mod authority;
 mod derived;
 mod device;
 mod dhcp;
+mod firewall;
 mod group;
 mod local_services;
 mod monitoring;

@@ -32,6 +32,7 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
         name: block.get(&AUTHORITY_NAME)?,
         tenants: each(block.blocks(&TENANT), tenant)?,
         services,
+        firewall: super::firewall::firewall(block)?,
         session_types: SessionTypes {
             tcp: protocol_timeouts(&TCP_TIMEOUTS),
             udp: protocol_timeouts(&UDP_TIMEOUTS),

@@ -28,6 +28,7 @@ pub(super) fn host_services(interface: &Block) -> Result<Vec<HostService>, Probl
             services.push(HostService {
                 kind,
                 address,
+                is_enabled,
                 transports: transports(block)?,
                 access,
             });

@@ -161,6 +161,7 @@ fn node(view: &view::Node<'_>) -> Result<Node, Problem> {
             .iter()
             .map(interface::device)
             .collect::<Result<_, _>>()?,
+        disabled_devices: view.disabled_devices(),
     })
 }
 

@@ -1,0 +1,292 @@
+//! Parses the values of firewall conditions and sets.
+
+use std::net::IpAddr;
+
+use types::{Name, Protocol};
+
+use super::{Fault, check_name, check_prefix};
+use crate::text;
+use crate::valid::{Addresses, IcmpType, IpProtocol, PortRange, Ports, Term};
+
+/// What a condition or a set member names.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum TermKind {
+    /// A tenant.
+    Tenant,
+    /// A network-interface.
+    Interface,
+    /// Addresses.
+    Addresses,
+    /// Ports.
+    Ports,
+    /// An IP protocol.
+    Protocol,
+    /// An ICMP type.
+    IcmpType,
+}
+
+/// A value that may stand in a condition.
+pub(crate) trait Parse: Sized {
+    fn parse(text: &str) -> Result<Self, Fault>;
+}
+
+impl TermKind {
+    /// The list whose entries are values by their names.
+    pub const fn list(self) -> Option<&'static str> {
+        match self {
+            Self::Tenant => Some("tenant"),
+            Self::Interface => Some("network-interface"),
+            Self::Addresses => Some("address-set"),
+            Self::Ports => Some("port-set"),
+            Self::Protocol | Self::IcmpType => None,
+        }
+    }
+
+    /// The values that are keywords.
+    pub fn words(self) -> Vec<&'static str> {
+        match self {
+            Self::Addresses => vec!["router"],
+            Self::Protocol => IpProtocol::NAMES.map(|(name, _)| name).into(),
+            Self::IcmpType => IcmpType::NAMES.map(|(name, _)| name).into(),
+            Self::Tenant | Self::Interface | Self::Ports => Vec::new(),
+        }
+    }
+
+    /// The standard spelling of a value without `!`.
+    pub(crate) fn spell(self, text: &str) -> Result<String, Fault> {
+        match self {
+            Self::Tenant => check_name(text, "_-.").map(|()| text.to_owned()),
+            Self::Interface => check_name(text, "_-").map(|()| text.to_owned()),
+            Self::Addresses => Addresses::parse(text).map(|it| it.to_string()),
+            Self::Ports => Ports::parse(text).map(|it| it.to_string()),
+            Self::Protocol => IpProtocol::parse(text).map(|it| it.to_string()),
+            Self::IcmpType => IcmpType::parse(text).map(|it| it.to_string()),
+        }
+    }
+
+    /// The same for a value that may start with `!`.
+    pub(crate) fn spell_negatable(self, text: &str) -> Result<String, Fault> {
+        match text.strip_prefix('!') {
+            Some(rest) => self.spell(rest).map(|it| format!("!{it}")),
+            None => self.spell(text),
+        }
+    }
+
+    pub(super) fn describe(self) -> String {
+        match self {
+            Self::Tenant => "name of a tenant".to_owned(),
+            Self::Interface => "name of a network-interface".to_owned(),
+            Self::Addresses => {
+                "IP address, prefix or range, name of an address-set, subnet:INTERFACE, router"
+                    .to_owned()
+            }
+            Self::Ports => "port, range such as 8000-8080, name of a port-set".to_owned(),
+            Self::Protocol => format!("{}, 1–254", keywords(&IpProtocol::NAMES)),
+            Self::IcmpType => format!("{}, 0–255", keywords(&IcmpType::NAMES)),
+        }
+    }
+}
+
+impl<T: Parse> Parse for Term<T> {
+    fn parse(text: &str) -> Result<Self, Fault> {
+        let rest = text.strip_prefix('!');
+        Ok(Self {
+            value: T::parse(rest.unwrap_or(text))?,
+            is_negated: rest.is_some(),
+        })
+    }
+}
+
+impl Parse for Name {
+    fn parse(text: &str) -> Result<Self, Fault> {
+        check_name(text, "_-.").map(|()| text.into())
+    }
+}
+
+impl Parse for Addresses {
+    fn parse(text: &str) -> Result<Self, Fault> {
+        if text.eq_ignore_ascii_case("router") {
+            return Ok(Self::Router);
+        }
+        if let Some(name) = text.strip_prefix("subnet:") {
+            return check_name(name, "_-").map(|()| Self::Subnets(name.into()));
+        }
+        if let Some(prefix) = text::prefix(text) {
+            return check_prefix(text).map(|()| Self::Prefix(prefix));
+        }
+        if let Some((first, last)) = text.split_once('-')
+            && let (Ok(first), Ok(last)) = (first.parse::<IpAddr>(), last.parse::<IpAddr>())
+        {
+            return if first.is_ipv4() == last.is_ipv4() && first <= last {
+                Ok(Self::Range(first, last))
+            } else {
+                Err(Fault::new(
+                    "a range needs two addresses of one family, the lower one first",
+                    "type one such as 192.0.2.10-192.0.2.20",
+                ))
+            };
+        }
+        set_name(text).map(Self::Set).ok_or_else(|| {
+            Fault::new(
+                "it is not an address, a prefix, a range or the name of a set",
+                "type one such as 192.0.2.0/24, 192.0.2.10-192.0.2.20 or subnet:lan; \
+                 put a DNS name in the host-name of an address-set",
+            )
+        })
+    }
+}
+
+impl Parse for Ports {
+    fn parse(text: &str) -> Result<Self, Fault> {
+        if let Some(name) = set_name(text) {
+            return Ok(Self::Set(name));
+        }
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        match (number(first), number(last)) {
+            (Some(first @ 1..), Some(last)) if first <= last => {
+                Ok(Self::Range(PortRange { first, last }))
+            }
+            _ => Err(Fault::new(
+                "it is not a port from 1 to 65535, an ascending range or the name of a set",
+                "type one such as 443 or 8000-8080, and repeat the line for several",
+            )),
+        }
+    }
+}
+
+impl Parse for IpProtocol {
+    fn parse(text: &str) -> Result<Self, Fault> {
+        let numbered = number(text).filter(|it| (1..=254).contains(it));
+        keyword(&Self::NAMES, text)
+            .or(numbered.map(|it| Self::Number(Protocol(it))))
+            .ok_or_else(|| {
+                Fault::new(
+                    "it is not an IP protocol",
+                    format!("type one of {}", TermKind::Protocol.describe()),
+                )
+            })
+    }
+}
+
+impl Parse for IcmpType {
+    fn parse(text: &str) -> Result<Self, Fault> {
+        keyword(&Self::NAMES, text)
+            .or(number(text).map(|it| Self {
+                v4: Some(it),
+                v6: Some(it),
+            }))
+            .ok_or_else(|| {
+                Fault::new(
+                    "it is not an ICMP type",
+                    format!("type one of {}", TermKind::IcmpType.describe()),
+                )
+            })
+    }
+}
+
+/// A set's name starts with a letter, so that it cannot be read as a port or an address.
+pub(crate) fn set_name(text: &str) -> Option<Name> {
+    let starts_well = text.starts_with(|it: char| it.is_ascii_alphabetic());
+    (starts_well && check_name(text, "_-").is_ok()).then(|| text.into())
+}
+
+/// A DNS name (RFC 1123 §2.1), with an optional trailing dot.
+pub(super) fn check_host_name(text: &str) -> Result<(), Fault> {
+    let name = text.strip_suffix('.').unwrap_or(text);
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    };
+    if name.len() <= 253 && name.split('.').all(is_label) && name.parse::<IpAddr>().is_err() {
+        return Ok(());
+    }
+    Err(Fault::new(
+        "it is not a DNS name",
+        "type one such as updates.example.com, without wildcards",
+    ))
+}
+
+fn number<T: core::str::FromStr>(text: &str) -> Option<T> {
+    let is_digits = text.bytes().all(|it| it.is_ascii_digit());
+    text.parse().ok().filter(|_| is_digits)
+}
+
+fn keyword<T: Copy>(names: &[(&str, T)], text: &str) -> Option<T> {
+    let found = names.iter().find(|(it, _)| it.eq_ignore_ascii_case(text));
+    found.map(|(_, value)| *value)
+}
+
+fn keywords<T>(names: &[(&str, T)]) -> String {
+    let names: Vec<_> = names.iter().map(|(name, _)| *name).collect();
+    names.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn values_have_one_spelling() {
+        for (kind, typed, spelt) in [
+            (TermKind::Addresses, "!192.0.2.1/32", "!192.0.2.1"),
+            (
+                TermKind::Addresses,
+                "2001:DB8::1-2001:db8::0:9",
+                "2001:db8::1-2001:db8::9",
+            ),
+            (TermKind::Addresses, "a-b", "a-b"),
+            (TermKind::Ports, "080-80", "80"),
+            (TermKind::Protocol, "6", "tcp"),
+            (TermKind::Protocol, "!ESP", "!esp"),
+            (TermKind::IcmpType, "8", "8"),
+        ] {
+            assert_eq!(kind.spell_negatable(typed).unwrap(), spelt);
+        }
+    }
+
+    #[test]
+    fn invalid_values_are_refused() {
+        for (kind, text) in [
+            (TermKind::Addresses, "192.0.2.1/24"),
+            (TermKind::Addresses, "192.0.2.9-192.0.2.1"),
+            (TermKind::Addresses, "192.0.2.1-2001:db8::1"),
+            (TermKind::Addresses, "192.0.2.256"),
+            (TermKind::Addresses, "example.com"),
+            (TermKind::Addresses, "subnet:"),
+            (TermKind::Addresses, "!!router"),
+            (TermKind::Ports, "0"),
+            (TermKind::Ports, "+80"),
+            (TermKind::Ports, "90-80"),
+            (TermKind::Ports, "80,443"),
+            (TermKind::Ports, "65536"),
+            (TermKind::Protocol, "255"),
+            (TermKind::IcmpType, "ping"),
+            (TermKind::Tenant, "!"),
+        ] {
+            assert!(kind.spell_negatable(text).is_err(), "{text}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 4096,
+            rng_seed: proptest::test_runner::RngSeed::Fixed(17),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn a_standard_spelling_reads_as_itself(
+            text in "!?(subnet:|192\\.0\\.2\\.|2001:db8::)?[0-9a-f]{0,3}([-/](192\\.0\\.2\\.)?[0-9]{0,3})?|\\PC{0,8}",
+        ) {
+            for kind in [TermKind::Addresses, TermKind::Ports, TermKind::Protocol, TermKind::IcmpType] {
+                if let Ok(spelt) = kind.spell_negatable(&text) {
+                    prop_assert_eq!(kind.spell_negatable(&spelt), Ok(spelt.clone()));
+                }
+            }
+        }
+    }
+}

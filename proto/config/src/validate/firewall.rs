@@ -1,0 +1,251 @@
+//! Validates firewall rules, assertions and sets: their references, their limits and contradictory conditions.
+//!
+//! What needs routes and interfaces, such as a rule that can never match, is found by the node's policy analysis.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::{Name, Protocol};
+
+use super::view::Router;
+use crate::candidate::{Block, Word};
+use crate::findings::Findings;
+use crate::schema::firewall::{
+    ACTION, ADDRESS_SET, ASSERTION, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE, FIREWALL,
+    HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, MAX_FETCHED_SETS, MAX_HOST_NAMES, MAX_RULES,
+    MAX_SET_DEPTH, PORT_SET, PROTOCOL, RATE_LIMIT, RATE_LIMIT_PER, REACHES, RULE, RULE_ENABLED,
+    SET_ADDRESS, SET_PORT, SET_URL, SOURCE, SOURCE_PORT, TENANT,
+};
+use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
+use crate::schema::kind::term::{Parse, set_name};
+use crate::schema::{Branch, Fault, Leaf, authority};
+use crate::valid::{Addresses, IpProtocol, Ports, Reaches, RuleAction, Term};
+
+/// The names that conditions may refer to.
+struct Known<'a> {
+    tenants: BTreeSet<&'a str>,
+    interfaces: BTreeSet<&'a str>,
+    address_sets: BTreeSet<&'a str>,
+    port_sets: BTreeSet<&'a str>,
+}
+
+pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
+    let keys = |list| authority.blocks(list).map(Block::key).collect();
+    // The view omits disabled devices, whose interfaces a rule may still name.
+    let nodes = routers.iter().flat_map(|it| &it.nodes);
+    let devices = nodes.flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
+    let known = Known {
+        tenants: keys(&authority::TENANT),
+        interfaces: devices
+            .flat_map(|it| it.blocks(&NETWORK_INTERFACE))
+            .map(Block::key)
+            .collect(),
+        address_sets: keys(&ADDRESS_SET),
+        port_sets: keys(&PORT_SET),
+    };
+    for set in authority.blocks(&ADDRESS_SET) {
+        known.check_addresses(set, &SET_ADDRESS, findings);
+    }
+    for set in authority.blocks(&PORT_SET) {
+        known.check_ports(set, &SET_PORT, findings);
+    }
+    check_sets(authority, (&ADDRESS_SET, &SET_ADDRESS), findings);
+    check_sets(authority, (&PORT_SET, &SET_PORT), findings);
+    check_fetched(authority, findings);
+    let Some(firewall) = authority.block(&FIREWALL) else {
+        return;
+    };
+    for block in firewall.blocks(&RULE).chain(firewall.blocks(&ASSERTION)) {
+        known.check_conditions(block, findings);
+        check_transport(block, findings);
+    }
+    check_rules(firewall, findings);
+    for assertion in firewall.blocks(&ASSERTION) {
+        if assertion.peek(&REACHES) == Some(Reaches::Always) && assertion.has(&EGRESS_INTERFACE) {
+            findings.error(assertion.blame(
+                &EGRESS_INTERFACE,
+                "a flow without a route has no egress interface, so 'reaches always' could not detect it",
+                "name the destination instead",
+            ));
+        }
+    }
+}
+
+impl Known<'_> {
+    fn check_conditions(&self, block: &Block, findings: &mut Findings) {
+        for (leaf, what, names) in [
+            (&TENANT, "tenant", &self.tenants),
+            (&INGRESS_INTERFACE, "network-interface", &self.interfaces),
+            (&EGRESS_INTERFACE, "network-interface", &self.interfaces),
+        ] {
+            for (word, name) in values::<Name>(block, leaf) {
+                require((block, leaf, word), (what, &name), names, findings);
+            }
+        }
+        self.check_addresses(block, &SOURCE, findings);
+        self.check_addresses(block, &DESTINATION, findings);
+        self.check_ports(block, &SOURCE_PORT, findings);
+        self.check_ports(block, &DESTINATION_PORT, findings);
+    }
+
+    fn check_addresses(&self, block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+        for (word, value) in values(block, leaf) {
+            let (what, name, names) = match &value {
+                Addresses::Set(name) => ("address-set", name, &self.address_sets),
+                Addresses::Subnets(name) => ("network-interface", name, &self.interfaces),
+                Addresses::Prefix(_) | Addresses::Range(..) | Addresses::Router => continue,
+            };
+            require((block, leaf, word), (what, name), names, findings);
+        }
+    }
+
+    fn check_ports(&self, block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+        for (word, value) in values(block, leaf) {
+            if let Ports::Set(name) = &value {
+                let wanted = ("port-set", name);
+                require((block, leaf, word), wanted, &self.port_sets, findings);
+            }
+        }
+    }
+}
+
+/// The well-formed values of `leaf`, whether negated or not.
+fn values<'a, T: Parse>(
+    block: &'a Block,
+    leaf: &'static Leaf,
+) -> impl Iterator<Item = (&'a Word, T)> {
+    let words = block.words(leaf);
+    words.filter_map(|word| Some((word, Term::<T>::parse(&word.text).ok()?.value)))
+}
+
+fn require(
+    (block, leaf, word): (&Block, &'static Leaf, &Word),
+    (what, name): (&str, &Name),
+    known: &BTreeSet<&str>,
+    findings: &mut Findings,
+) {
+    if known.contains(name.as_str()) {
+        return;
+    }
+    findings.error_with(|| {
+        let near = crate::nearest(name.as_str(), known.iter().copied().take(1_000));
+        let next_step = match near {
+            _ if name.as_str() == "any" => "omit the line to match everything".to_owned(),
+            Some(near) => format!("did you mean {near}?"),
+            None => format!("correct the name, or add the {what}"),
+        };
+        let reason = format!("there is no {what} of this name");
+        block.wrong(leaf, word, Fault::new(reason, next_step))
+    });
+}
+
+/// Checks the names of the sets in `list`, and their nesting through `leaf`.
+fn check_sets(
+    authority: &Block,
+    (list, leaf): (&'static Branch, &'static Leaf),
+    findings: &mut Findings,
+) {
+    // Each round resolves the sets whose members are all resolved.
+    let mut pending: BTreeMap<_, _> = authority.blocks(list).map(|it| (it.key(), it)).collect();
+    for _ in 0..MAX_SET_DEPTH {
+        let names: BTreeSet<_> = pending.keys().copied().collect();
+        pending.retain(|_, set| set.words(leaf).any(|it| names.contains(it.text.as_str())));
+    }
+    for set in pending.values() {
+        findings.error(set.complain(
+            format!("its sets contain each other, or nest more than {MAX_SET_DEPTH} deep"),
+            "remove one of the references",
+        ));
+    }
+    for set in authority.blocks(list) {
+        if set_name(set.key()).is_none() || set.key().eq_ignore_ascii_case("router") {
+            findings.error(set.complain(
+                "a set's name must start with a letter, and cannot be 'router'",
+                "rename the set",
+            ));
+        }
+    }
+}
+
+fn check_fetched(authority: &Block, findings: &mut Findings) {
+    let (mut sets, mut names) = (0, 0);
+    for set in authority.blocks(&ADDRESS_SET) {
+        if !set.has(&SET_URL) && !set.has(&HOST_NAME) {
+            continue;
+        }
+        sets += 1;
+        names += set.words(&HOST_NAME).count();
+        if sets > MAX_FETCHED_SETS || names > MAX_HOST_NAMES {
+            return findings.error(set.complain(
+                format!(
+                    "at most {MAX_FETCHED_SETS} sets may have a url or host names, with \
+                     {MAX_HOST_NAMES} host names in all"
+                ),
+                "merge or remove some",
+            ));
+        }
+    }
+}
+
+/// Refuses ports or ICMP types that would silently exclude a listed protocol.
+fn check_transport(block: &Block, findings: &mut Findings) {
+    let has_ports = block.has(&SOURCE_PORT) || block.has(&DESTINATION_PORT);
+    let has_types = block.has(&ICMP_TYPE);
+    if has_ports && has_types {
+        return findings.error(block.complain(
+            "no protocol has both ports and an icmp-type",
+            "use one entry for each protocol",
+        ));
+    }
+    for word in block.words(&PROTOCOL) {
+        let (is_icmp, is_ported) = match IpProtocol::parse(&word.text) {
+            Ok(IpProtocol::Icmp) => (true, false),
+            Ok(IpProtocol::Number(it)) => {
+                (it.is_icmp(), matches!(it, Protocol::TCP | Protocol::UDP))
+            }
+            // A negated protocol only excludes.
+            Err(_) => continue,
+        };
+        let reason = if has_ports && !is_ported {
+            "only tcp and udp can be matched by port"
+        } else if has_types && !is_icmp {
+            "only icmp and icmpv6 have an icmp-type"
+        } else {
+            continue;
+        };
+        let fault = Fault::new(reason, "use one entry for each protocol");
+        findings.error(block.wrong(&PROTOCOL, word, fault));
+    }
+}
+
+fn check_rules(firewall: &Block, findings: &mut Findings) {
+    let is_enabled = |rule: &&Block| rule.peek(&RULE_ENABLED) == Some(true);
+    if let Some(rule) = firewall.blocks(&RULE).filter(is_enabled).nth(MAX_RULES) {
+        findings.error(rule.complain(
+            format!("there are more than {MAX_RULES} rules"),
+            "combine rules with an address-set or a port-set",
+        ));
+    }
+    for rule in firewall.blocks(&RULE) {
+        if rule.key().len() > 1 && rule.key().starts_with('0') {
+            findings.error(rule.complain("its number has a leading zero", "remove the zero"));
+        }
+        let refuses = matches!(
+            rule.peek(&ACTION),
+            Some(RuleAction::Drop | RuleAction::Reject)
+        );
+        if refuses && rule.has(&RATE_LIMIT) {
+            findings.error(rule.blame(
+                &RATE_LIMIT,
+                "only an allow rule opens sessions",
+                "use action allow, which drops the flows above the limit",
+            ));
+        }
+        if rule.has(&RATE_LIMIT_PER) && !rule.has(&RATE_LIMIT) {
+            findings.warning(rule.blame(
+                &RATE_LIMIT_PER,
+                "it has no effect without rate-limit",
+                "add rate-limit",
+            ));
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Firewall rules, assertions and sets.
+
+use config::valid::RuleAction;
+use types::ClusterVersion;
+
+use super::support::Site;
+
+fn site(lines: &[&str]) -> Site {
+    let add = |site: Site, line: &&str| site.with(&format!("authority {line}"));
+    lines.iter().fold(Site::good(), add)
+}
+
+#[test]
+fn rules_are_kept_in_the_order_of_their_numbers() {
+    let site = site(&[
+        "firewall rule 100 action drop",
+        "firewall rule 9 action allow",
+        "firewall rule 20 action reject",
+        "firewall rule 15 action drop",
+        "firewall rule 15 enabled false",
+    ]);
+    let valid = site.is_good();
+    let rules = valid.authority().firewall.rules.iter();
+    assert_eq!(
+        rules.map(|it| (it.number, it.action)).collect::<Vec<_>>(),
+        [
+            (9, RuleAction::Allow),
+            (20, RuleAction::Reject),
+            (100, RuleAction::Drop)
+        ]
+    );
+    let text = config::render(&site.candidate());
+    assert!(
+        ["rule 9", "rule 15", "rule 20", "rule 100"]
+            .map(|it| text.find(it).unwrap())
+            .is_sorted()
+    );
+    assert_eq!(config::parse(&text).unwrap(), site.candidate());
+    let (_, version) = site.candidate().newer_than(ClusterVersion::V16).unwrap();
+    assert_eq!(version, ClusterVersion::V17);
+}
+
+#[test]
+fn a_rule_number_has_one_spelling() {
+    site(&[
+        "firewall rule 10 action drop",
+        "firewall rule 010 action allow",
+    ])
+    .fails(&[("authority firewall rule 010", "leading zero")]);
+}
+
+#[test]
+fn unknown_names_are_errors() {
+    for (leaf, value, what) in [
+        ("tenant", "!guest", "tenant"),
+        ("ingress-interface", "dmz", "network-interface"),
+        ("egress-interface", "!dmz", "network-interface"),
+        ("source", "any", "address-set"),
+        ("destination", "subnet:dmz", "network-interface"),
+        ("destination-port", "web", "port-set"),
+    ] {
+        let line = format!("firewall rule 1 {leaf} {value}");
+        site(&["firewall rule 1 action drop", &line])
+            .fails(&[(&format!("authority firewall rule 1 {leaf}"), what)]);
+    }
+}
+
+#[test]
+fn sets_nest_but_not_in_a_cycle() {
+    let nested = [
+        "address-set one address two",
+        "address-set two address 192.0.2.5-192.0.2.9",
+        "address-set two address subnet:lan",
+        "port-set web port 8000-8080",
+    ];
+    site(&nested).is_good();
+    site(&nested)
+        .with("authority address-set two address one")
+        .fails(&[
+            ("authority address-set one", "contain each other"),
+            ("authority address-set two", "contain each other"),
+        ]);
+    site(&["port-set web port web"]).fails(&[("authority port-set web", "contain each other")]);
+    site(&["port-set 80 port 443"]).fails(&[("authority port-set 80", "start with a letter")]);
+    site(&["address-set one address !192.0.2.1"])
+        .fails(&[("authority address-set one address", "not an address")]);
+}
+
+#[test]
+fn contradictory_settings_are_errors() {
+    let rule = |lines: &[&str]| {
+        let add = |site: Site, line: &&str| site.with(&format!("authority firewall rule 1 {line}"));
+        lines
+            .iter()
+            .fold(site(&["firewall rule 1 action drop"]), add)
+    };
+    let path = "authority firewall rule 1";
+    rule(&["protocol tcp", "protocol icmp", "destination-port 22"])
+        .fails(&[(&format!("{path} protocol"), "by port")]);
+    rule(&["protocol udp", "icmp-type echo-request"])
+        .fails(&[(&format!("{path} protocol"), "icmp-type")]);
+    rule(&["source-port 53", "icmp-type 8"]).fails(&[(path, "no protocol has both")]);
+    rule(&["rate-limit 5"]).fails(&[(&format!("{path} rate-limit"), "only an allow rule")]);
+    rule(&["protocol !udp", "destination-port !22"]).is_good();
+}
