@@ -26,6 +26,7 @@
 //! | `fast_path` | XDP and TC attachment, and next hops |
 //! | `state` | Per-shard and shared state |
 //! | `pipeline` | Per-packet stages |
+//! | `analysis` | Computes which flows a plan allows, offline |
 //! | `shard` | Runs the pipeline and background work on one session table |
 //! | `worker` | Packet threads (session processors) and the neighbour actor |
 //! | `control` | Startup, reconfiguration and [`Handle`] |
@@ -36,6 +37,7 @@
 //! [`types::DropReason`]. The crate is independent of VRRP and Raft: workers load the epoch gate
 //! once per batch to learn whether this node forwards, and a takeover needs nothing else.
 
+pub mod analysis;
 mod control;
 mod diagnostics;
 mod fabric;
@@ -77,8 +79,8 @@ pub use diagnostics::tap::CaptureOptions;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{FastPathState, FlowEntry};
 pub use io::device::{
-    Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver,
-    save_device_settings_in, speed,
+    Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, closing_sysctls,
+    driver, is_used_by_host, link_state, save_device_settings_in, speed,
 };
 pub use io::port::PortKind;
 pub use io::punt_socket::PuntSocket;

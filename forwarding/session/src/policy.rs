@@ -1,34 +1,49 @@
-//! Classifies first packets by tenant, service and access policy.
+//! Classifies first packets by tenant and service, and decides them by firewall rules and access policy.
 //!
-//! Compiled once from the configuration, then only read: [`Policy::classify`] allocates nothing.
+//! A policy is compiled once from the configuration. [`Policy::select`] and [`Policy::authorize`] allocate nothing.
 //!
 //! ```text
 //!  source, interface ─► tenant ─┐
-//!  destination ─► prefixes, most specific first ─► transport ─► service ─► access ─► verdict
+//!  destination, transport ─► service ─► (route) ─► firewall rules ─► access policy ─► verdict
 //! ```
 
 mod access;
+mod firewall;
+mod flow_match;
 mod input;
 mod nat_rules;
+mod ranges;
+mod rate_limit;
 mod routes;
 mod rule;
+mod rule_index;
 mod services;
 mod tenants;
 
 use std::net::IpAddr;
+use std::sync::LazyLock;
 
+use ipnet::IpNet;
 use types::{DropReason, FlowKey, Giid, Name, Protocol};
 
 pub use access::Access;
+pub use firewall::{Action, Firewall, FirewallRule};
+pub use flow_match::{Condition, Flow, FlowMatch, interface_key};
 pub use input::{
     AccessRule, DefaultTimeouts, MemberInput, PolicyInput, Route, Scope, ServiceInput,
     SessionTypeInput, TenantInput, Timeouts, Transport, TransportEnforcement,
 };
 pub use nat_rules::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
+pub use ranges::{
+    IPV4, Range, RangeSet, address_key, address_ranges, key_address, prefix_ranges, protocol_keys,
+    transport_key,
+};
+pub use rate_limit::RateLimit;
 pub use routes::{Egress, NextHop, PathId, RouteSet, ServiceRoute};
-pub use rule::{PolicyMatch, Rule};
+pub use rule::Rule;
 
-use services::{Service, Services};
+use services::Services;
+pub use services::{Service, ServiceMatch};
 use tenants::Tenants;
 
 /// Timeouts of protocols without ports: ten minutes as in Linux, but less while a mapping is held without any reply.
@@ -36,6 +51,39 @@ const PORTLESS: Timeouts = Timeouts {
     initial_ms: 30_000,
     established_ms: 600_000,
 };
+
+/// The service name of sessions that a firewall rule allows and no service delivers. No configured name has brackets.
+static FIREWALL_SERVICE: LazyLock<Name> = LazyLock::new(|| "<firewall>".into());
+
+/// The tenant and the service of a flow.
+#[derive(Clone, Copy, Debug)]
+pub struct Selection<'a> {
+    /// `None` is the global tenant.
+    pub tenant: Option<&'a Name>,
+    /// The most specific service for its destination and transport. A refusal never falls back to a wider one.
+    pub service: Option<ServiceMatch<'a>>,
+}
+
+/// Why policy refuses a flow.
+#[derive(Clone, Copy, Debug)]
+pub struct Refusal<'a> {
+    /// The reason that is counted.
+    pub reason: DropReason,
+    /// The firewall rule that matched, if any.
+    pub rule: Option<&'a FirewallRule>,
+}
+
+impl From<DropReason> for Refusal<'_> {
+    fn from(reason: DropReason) -> Self {
+        Self { reason, rule: None }
+    }
+}
+
+impl From<Refusal<'_>> for DropReason {
+    fn from(refusal: Refusal<'_>) -> Self {
+        refusal.reason
+    }
+}
 
 /// Where a first packet came in.
 #[derive(Clone, Copy, Debug)]
@@ -53,8 +101,10 @@ pub struct Verdict<'a> {
     pub service: &'a Name,
     /// Who asked; `None` is the global tenant.
     pub tenant: Option<&'a Name>,
-    /// The access rule that allows it.
+    /// The firewall rule or access rule that allows it.
     pub rule: &'a Rule,
+    /// Set if `rule` is a firewall rule.
+    pub firewall_rule: Option<&'a FirewallRule>,
     /// Whether the service allows translation; the egress interface says whether it is done.
     pub source_nat: bool,
     /// How the session leaves.
@@ -73,6 +123,7 @@ pub struct Policy {
     session_types: Vec<SessionTypeInput>,
     defaults: DefaultTimeouts,
     nat: NatRules,
+    firewall: Firewall,
 }
 
 impl Policy {
@@ -84,6 +135,7 @@ impl Policy {
             session_types: input.session_types,
             defaults: input.default_timeouts,
             nat: NatRules::default(),
+            firewall: Firewall::default(),
         }
     }
 
@@ -91,6 +143,17 @@ impl Policy {
     #[must_use]
     pub fn with_nat(self, nat: NatRules) -> Self {
         Self { nat, ..self }
+    }
+
+    /// Adds the ordered rules.
+    #[must_use]
+    pub fn with_firewall(self, firewall: Firewall) -> Self {
+        Self { firewall, ..self }
+    }
+
+    /// The ordered rules.
+    pub const fn firewall(&self) -> &Firewall {
+        &self.firewall
     }
 
     /// The NAT rules of the interfaces.
@@ -103,6 +166,7 @@ impl Policy {
         match &self
             .services
             .find(key.dst.ip, key.protocol, key.dst.port)?
+            .service
             .route
         {
             Route::Hops(routes) => Some(routes),
@@ -124,36 +188,78 @@ impl Policy {
             .is_some_and(|width| width < u16::MAX - 1)
     }
 
-    /// Decides about the first packet of a session, from the key it arrived with.
-    ///
-    /// The most specific prefix with a service for the packet's transport wins, also when that service
-    /// then refuses the tenant: a refusal never falls back to a wider service.
-    pub fn classify<'a>(
-        &'a self,
-        ingress: &Ingress<'a>,
-        key: &FlowKey,
-    ) -> Result<Verdict<'a>, DropReason> {
-        let service = self
-            .services
-            .find(key.dst.ip, key.protocol, key.dst.port)
-            .ok_or(DropReason::NoService)?;
-        let tenant = self.tenant(ingress, key.src.ip);
-        let rule = service
-            .rule(tenant, key.src.ip)
-            .filter(|it| it.allows)
-            .ok_or(DropReason::AccessDenied)?;
-        Ok(self.verdict((service, rule), tenant, key))
+    /// Finds the tenant and the service of a first packet.
+    pub fn select<'a>(&'a self, ingress: &Ingress<'a>, key: &FlowKey) -> Selection<'a> {
+        Selection {
+            tenant: self.tenant(ingress, key.src.ip),
+            service: self.services.find(key.dst.ip, key.protocol, key.dst.port),
+        }
     }
 
-    /// What [`Policy::classify`] finds, also for a flow that it refuses.
-    pub fn lookup<'a>(&'a self, ingress: &Ingress<'a>, key: &FlowKey) -> PolicyMatch<'a> {
-        let service = self.services.find(key.dst.ip, key.protocol, key.dst.port);
-        let tenant = self.tenant(ingress, key.src.ip);
-        PolicyMatch {
+    /// Decides `flow` by the first matching firewall rule, or else by the access policy of its service.
+    ///
+    /// With a `bypass` reason, the service does not deliver the flow: only a rule can allow it, and it then follows the FIB.
+    /// `port` is the destination port before translation.
+    pub fn authorize<'a>(
+        &'a self,
+        Selection { tenant, service }: Selection<'a>,
+        (flow, port): (&Flow<'_>, u16),
+        bypass: Option<DropReason>,
+    ) -> Result<Verdict<'a>, Refusal<'a>> {
+        let service = service.map(|it| it.service);
+        let firewall_rule = self.firewall.first_match(flow);
+        let rule = if let Some(rule) = firewall_rule {
+            if let Some(reason) = rule.action.refusal() {
+                return Err(Refusal {
+                    reason,
+                    rule: firewall_rule,
+                });
+            }
+            &rule.label
+        } else {
+            let rule = service
+                .ok_or(DropReason::NoService)?
+                .rule(tenant, flow.key.src.ip)
+                .filter(|it| it.allows)
+                .ok_or(DropReason::AccessDenied)?;
+            bypass.map_or(Ok(rule), Err)?
+        };
+        let service = service.filter(|_| bypass.is_none());
+        Ok(Verdict {
+            service: service.map_or_else(|| &*FIREWALL_SERVICE, |it| &it.name),
             tenant,
-            service: service.map(|it| &it.name),
-            rule: service.and_then(|it| it.rule(tenant, key.src.ip)),
-        }
+            rule,
+            firewall_rule,
+            source_nat: service.is_none_or(|it| it.source_nat),
+            route: service.map_or(&Route::Learned, |it| &it.route),
+            timeouts: self.timeouts(flow.key.protocol, port),
+            enforcement: service.map(|it| it.enforcement).unwrap_or_default(),
+        })
+    }
+
+    /// All services, sorted by name.
+    pub fn services(&self) -> impl Iterator<Item = &Service> {
+        self.services.iter()
+    }
+
+    /// The service of this name.
+    pub fn service(&self, name: &Name) -> Option<&Service> {
+        self.services.named(name)
+    }
+
+    /// The services that cover `destination`, in order of precedence.
+    pub fn services_covering(&self, destination: IpAddr) -> Vec<ServiceMatch<'_>> {
+        self.services.covering(destination)
+    }
+
+    /// The destination prefixes of all services.
+    pub fn service_prefixes(&self) -> impl Iterator<Item = IpNet> {
+        self.services.prefixes()
+    }
+
+    /// The source prefixes that assign tenants.
+    pub fn member_prefixes(&self) -> impl Iterator<Item = IpNet> {
+        self.tenants.prefixes()
     }
 
     /// The rules of a service in order of precedence, with the default last.
@@ -178,23 +284,6 @@ impl Policy {
                 Route::Peers(preference) => preference.sla,
                 Route::Hops(_) | Route::Learned => None,
             })
-    }
-
-    fn verdict<'a>(
-        &'a self,
-        (service, rule): (&'a Service, &'a Rule),
-        tenant: Option<&'a Name>,
-        key: &FlowKey,
-    ) -> Verdict<'a> {
-        Verdict {
-            service: &service.name,
-            tenant,
-            rule,
-            source_nat: service.source_nat,
-            route: &service.route,
-            timeouts: self.timeouts(key.protocol, key.dst.port),
-            enforcement: service.enforcement,
-        }
     }
 
     /// The narrowest session-type that covers the transport, else the protocol's own timeouts.

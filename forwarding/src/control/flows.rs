@@ -14,6 +14,7 @@ use crate::shard::flows::Deletion;
 use crate::stats::flow_records::{FlowRecord, RecordLosses, RecordSelection};
 use crate::stats::hits::Hits;
 use crate::stats::recent_drops::RecentDrop;
+use crate::stats::rule_log::RuleLog;
 use crate::worker::command::Command;
 
 /// Sessions in one command, so that packets wait for less than a millisecond.
@@ -95,6 +96,15 @@ impl FlowsHandle<'_> {
             total.merge(&copy);
         }
         total
+    }
+
+    /// Takes the logged decisions of firewall rules from all workers.
+    pub fn take_rule_log(self) -> RuleLog {
+        let mut all = RuleLog::default();
+        for counters in self.0.pool.load().counters() {
+            all.take_from(&mut counters.flow_log.lock().rules);
+        }
+        all
     }
 
     /// The recent drops of all workers, newest first.

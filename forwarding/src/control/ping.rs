@@ -284,6 +284,7 @@ fn next_hop(env: &Env, target: IpAddr, egress: Option<Giid>) -> Option<Hop> {
     };
     match egress {
         Some(giid) => env
+            .decider()
             .reply_hop(env.topology.by_giid(giid)?, &key)
             .ok()
             .filter(|it| it.interface == giid),

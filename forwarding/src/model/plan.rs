@@ -21,6 +21,8 @@ pub struct Plan {
     pub fast_path: Option<FastPathPreference>,
     /// The network-interfaces, in any order.
     pub interfaces: Vec<InterfacePlan>,
+    /// The Linux devices of disabled ports. They carry no traffic, and stay closed to the host.
+    pub disabled_devices: Vec<String>,
     /// Tenants, services, access policies, service-routes.
     pub policy: Arc<session::Policy>,
     /// Where destinations are, as far as the configuration says it.
@@ -233,6 +235,16 @@ impl Topology {
     /// Whether sessions that leave by `interface` get its address or one of a pool.
     pub fn translates(&self, interface: &Interface) -> bool {
         interface.plan.source_nat || self.plan.policy.nat().has_pool(interface.plan.giid)
+    }
+
+    /// All addresses for which [`Topology::own`] has a result.
+    pub(crate) fn own_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.own.keys().copied()
+    }
+
+    /// The broadcast addresses of the interfaces' subnets.
+    pub(crate) fn broadcast_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.broadcasts.iter().copied().map(IpAddr::V4)
     }
 
     /// All addresses that sessions are translated to.

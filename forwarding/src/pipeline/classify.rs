@@ -1,8 +1,7 @@
 //! Classifies the first packet of a flow and opens its session.
 //!
-//! The order is tenant, service, access policy, service-route, FIB, reverse path, source NAT,
-//! table. A policy denial is silent; a missing route causes an ICMP error. Under overload,
-//! permitted first packets are queued.
+//! `decision.rs` decides the flow. A policy denial is silent unless a rule rejects; a missing route
+//! causes an ICMP error. Under overload, permitted first packets are queued.
 
 use session::Segment;
 use session::policy::{Route, TransportEnforcement, Verdict};
@@ -14,7 +13,7 @@ use wire::Payload;
 use wire::build;
 use wire::icmp::Cause;
 
-use super::decision::{SessionDecision, SessionPath};
+use super::decision::{SessionDecision, SessionPath, ingress};
 use super::ingress::check_martian;
 use super::{Packet, Pipeline};
 use crate::model::plan::Interface;
@@ -45,7 +44,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.topology.own(key.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
-        let decision = env.decide(interface, key);
+        let decision = env.decider().decide(interface, key);
         if let Ok(SessionDecision { path: Ok(path), .. }) = &decision
             && self.hand_to_owner(packet, key, path.destination)?
         {
@@ -61,7 +60,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             verdict,
             group,
             path,
-        } = decision?;
+            ..
+        } = decision.map_err(|it| env.refuse(&ingress(interface), key, it))?;
         // The peer may know the connection, and judges it if it does not.
         let asks_peer = matches!(verdict.route, Route::Peers(_)) && env.peers.recovers();
         if !asks_peer && !is_one_armed {
@@ -71,6 +71,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.let_wait(packet, key, verdict.tenant)?;
             return Ok(None);
         }
+        env.check_rate(interface.plan.giid, key, &verdict)?;
         let wiring = if let Route::Peers(preference) = verdict.route {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
@@ -139,7 +140,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let context = wiring.peering.as_deref().map(|it| it.context);
         let protocol = context.unwrap_or(wiring.forward).protocol;
         let new = NewSession {
-            id: self.state.ids.make(self.env.group_of(wiring.hops.forward)),
+            id: self
+                .state
+                .ids
+                .make(self.env.decider().group_of(wiring.hops.forward)),
             forward: wiring.forward,
             reverse: wiring.reverse,
             ingress: wiring.ingress,
@@ -269,6 +273,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .all(|it| env.topology.own(*it).is_none())
             && check_martian(&ip).is_ok();
         let decision = env
+            .decider()
             .decide(interface, &key)
             .ok()
             .filter(|it| is_transit && it.is_one_armed());

@@ -31,6 +31,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         parts.stands_by()
             && self
                 .env
+                .decider()
                 .decide(interface, key)
                 .is_ok_and(|it| it.group.is_some_and(is_elsewhere))
     }

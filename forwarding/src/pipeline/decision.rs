@@ -1,18 +1,52 @@
-//! The policy, route and NAT decision for a flow. It changes nothing, and serves new sessions and revalidation alike.
+//! The policy, route and NAT decision for a flow.
+//!
+//! It changes nothing, and serves new sessions, peer sessions, revalidation, `trace` and the policy analysis alike.
+//! The order is tenant, service, route, firewall rules, access policy, return path and source NAT.
 
 use std::net::IpAddr;
 
-use session::policy::{Egress, NatPool};
+use fib::{Origin, Target};
+use session::policy::{Egress, FirewallRule, Flow, NatPool, Policy, Refusal, Selection};
 use session::table::Hops;
-use session::{Ingress, Route, Session, Verdict};
-use types::{DropReason, Endpoint, FlowKey, GroupId, Hop};
+use session::{Ingress, Route, Verdict};
+use types::{DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 
-use crate::model::plan::Interface;
+use crate::model::plan::{Interface, Own, Topology};
+use crate::model::routing::Routing;
 use crate::state::env::Env;
+
+/// Everything that a decision depends on.
+#[derive(Clone, Copy)]
+pub(crate) struct Decider<'a> {
+    pub(crate) topology: &'a Topology,
+    pub(crate) routing: &'a Routing,
+}
+
+/// The forward path of an existing session, which load sharing prefers.
+#[derive(Clone, Copy)]
+pub(super) struct CurrentPath {
+    pub(super) hop: Hop,
+    /// The destination after translation.
+    pub(super) destination: Endpoint,
+}
+
+/// Where a flow goes if policy allows it.
+#[derive(Clone, Copy)]
+pub(crate) struct Delivery<'a> {
+    pub(crate) selection: Selection<'a>,
+    /// `None` without a route, and for a service that a peer delivers.
+    pub(crate) egress: Option<Egress<'a>>,
+    /// Why no service delivers the flow. Then only a firewall rule can allow it, and `egress` is from the FIB.
+    pub(crate) bypass: Option<DropReason>,
+    /// Why the flow is dropped even if policy allows it.
+    pub(crate) obstacle: Option<DropReason>,
+}
 
 /// What happens to a flow that policy allows.
 pub(super) struct SessionDecision<'a> {
     pub(super) verdict: Verdict<'a>,
+    /// The service-route of the path, if it has one.
+    pub(super) service_route: Option<&'a types::Name>,
     /// The redundancy group of the egress interface, which owns the session; `None` without a route.
     pub(super) group: Option<GroupId>,
     /// `NoRoute` for a service that a peer delivers, because the session processor chooses that path.
@@ -21,7 +55,7 @@ pub(super) struct SessionDecision<'a> {
 
 /// Where both directions leave, and how they are translated.
 #[derive(Clone, Copy)]
-pub(super) struct SessionPath {
+pub(crate) struct SessionPath {
     pub(super) hops: Hops,
     /// The source NAT address.
     pub(super) external: Option<IpAddr>,
@@ -40,58 +74,223 @@ impl SessionDecision<'_> {
     }
 }
 
+impl CurrentPath {
+    pub(super) fn of(session: &session::Session) -> Self {
+        Self {
+            hop: session.hop(types::Direction::Forward),
+            destination: session.key(types::Direction::Reverse).src,
+        }
+    }
+}
+
 impl Env {
-    /// Decides the flow `key`, which arrives on `interface`. An error is a refusal by policy.
-    pub(super) fn decide<'a>(
-        &'a self,
+    pub(crate) fn decider(&self) -> Decider<'_> {
+        Decider {
+            topology: &self.topology,
+            routing: &self.routing,
+        }
+    }
+}
+
+impl<'a> Decider<'a> {
+    pub(crate) fn policy(self) -> &'a Policy {
+        &self.topology.plan.policy
+    }
+
+    /// Decides the flow `key`, which arrives on `interface`.
+    pub(super) fn decide(
+        self,
         interface: &'a Interface,
         key: &FlowKey,
-    ) -> Result<SessionDecision<'a>, DropReason> {
+    ) -> Result<SessionDecision<'a>, Refusal<'a>> {
         self.decide_for(interface, key, None)
     }
 
-    /// [`Env::decide`], where load sharing prefers the path of the flow's `session`.
-    pub(super) fn decide_for<'a>(
-        &'a self,
+    /// [`Decider::decide`] for a flow that may have a session.
+    pub(super) fn decide_for(
+        self,
         interface: &'a Interface,
         key: &FlowKey,
-        session: Option<&Session>,
-    ) -> Result<SessionDecision<'a>, DropReason> {
-        let policy = &self.topology.plan.policy;
-        // Policy sees the local address of a 1:1 mapping. Otherwise access to the Internet would include the mapped hosts.
-        let mapped = policy.nat().to_local(key.dst.ip);
-        let classified = mapped.map_or(*key, |_| self.classified(key));
-        let verdict = policy.classify(&ingress(interface), &classified)?;
-        let egress = self.egress(&verdict, &classified, session);
-        if let Some((inner, _)) = mapped
-            && (matches!(verdict.route, Route::Peers(_))
-                || egress.is_some_and(|it| it.hop.interface != inner))
-        {
-            return Err(DropReason::NoService);
-        }
+        current: Option<CurrentPath>,
+    ) -> Result<SessionDecision<'a>, Refusal<'a>> {
+        let delivery = self.delivery(&ingress(interface), key, current);
+        let verdict = self.authorize(interface.plan.giid, key, &delivery, current)?;
         Ok(SessionDecision {
             verdict,
-            group: egress.map(|it| self.group_of(it.hop)),
-            path: egress
-                .ok_or(DropReason::NoRoute)
-                .and_then(|it| self.session_path(interface, key, &verdict, it)),
+            service_route: delivery.egress.and_then(|it| it.route),
+            group: delivery.egress.map(|it| self.group_of(it.hop)),
+            path: self.session_path(interface, key, &delivery),
         })
     }
 
-    /// `key` as policy sees it: with the local address of a 1:1 mapping.
-    pub(super) fn classified(&self, key: &FlowKey) -> FlowKey {
-        let mapped = self.topology.plan.policy.nat().to_local(key.dst.ip);
+    /// The same without return path and source NAT, for either end of a session between SVR peers.
+    pub(super) fn decide_peered(
+        self,
+        from: &Ingress<'a>,
+        key: &FlowKey,
+        current: Option<CurrentPath>,
+    ) -> Result<(Verdict<'a>, Delivery<'a>), Refusal<'a>> {
+        let delivery = self.delivery(from, key, current);
+        let verdict = self.authorize(from.interface, key, &delivery, current)?;
+        // Peers agree on a session by its service, so a rule alone cannot open one.
+        let matched = delivery.selection.service.ok_or(DropReason::NoService)?;
+        let service = &matched.service.name;
+        Ok((Verdict { service, ..verdict }, delivery))
+    }
+
+    /// Decides a packet to the router itself. Without a matching rule, the result is `default`.
+    pub(super) fn decide_local(
+        self,
+        interface: &'a Interface,
+        key: &FlowKey,
+        default: Result<(), DropReason>,
+    ) -> Result<Option<&'a FirewallRule>, Refusal<'a>> {
+        let rule = self
+            .policy()
+            .firewall()
+            .first_match(&self.local_flow(interface, key));
+        match rule.map_or(default.err(), |it| it.action.refusal()) {
+            None => Ok(rule),
+            Some(reason) => Err(Refusal { reason, rule }),
+        }
+    }
+
+    pub(super) fn local_flow(self, interface: &'a Interface, key: &FlowKey) -> Flow<'a> {
+        Flow {
+            ingress: interface.plan.giid,
+            egress: None,
+            tenant: self.policy().tenant(&ingress(interface), key.src.ip),
+            key: *key,
+        }
+    }
+
+    /// Whether the address `own` answers on `interface` without a rule. An uplink does not see inner addresses.
+    pub(crate) fn check_exposure(self, interface: &Interface, own: Own) -> Result<(), DropReason> {
+        let home = self.topology.interface(own.port);
+        let is_inner = home.is_some_and(|it| !self.is_uplink(it.plan.giid));
+        if is_inner && self.is_uplink(interface.plan.giid) {
+            return Err(DropReason::UnsolicitedInbound);
+        }
+        Ok(())
+    }
+
+    /// The service of a flow and its best path.
+    pub(super) fn delivery(
+        self,
+        from: &Ingress<'a>,
+        key: &FlowKey,
+        current: Option<CurrentPath>,
+    ) -> Delivery<'a> {
+        let classified = self.classified(key);
+        let selection = self.policy().select(from, &classified);
+        self.delivery_by(selection, key, self.egress(selection, &classified, current))
+    }
+
+    /// Checks the path `egress` of the flow's service against the FIB and the 1:1 mappings.
+    pub(crate) fn delivery_by(
+        self,
+        selection: Selection<'a>,
+        key: &FlowKey,
+        egress: Option<Egress<'a>>,
+    ) -> Delivery<'a> {
+        let mapped = self.policy().nat().to_local(key.dst.ip);
+        let classified = mapped.map_or(*key, |_| self.classified(key));
+        let mut delivery = Delivery {
+            selection,
+            egress,
+            bypass: selection.service.is_none().then_some(DropReason::NoService),
+            obstacle: None,
+        };
+        self.apply_fib(&mut delivery, classified.dst);
+        if delivery.bypass.is_some() {
+            delivery.egress = self.fib_egress(&classified);
+        }
+        if let Some((inner, _)) = mapped {
+            delivery.bypass = delivery.bypass.map(|_| DropReason::NoService);
+            if delivery.is_to_peer() || delivery.egress.is_some_and(|it| it.hop.interface != inner)
+            {
+                delivery.obstacle = Some(DropReason::NoService);
+            }
+        }
+        delivery
+    }
+
+    /// A next hop or a peer does not follow the FIB. It must still respect blackhole routes and inner networks.
+    fn apply_fib(self, delivery: &mut Delivery<'a>, destination: Endpoint) {
+        let is_unchecked = |service: &session::policy::Service| {
+            matches!(service.route, Route::Hops(_) | Route::Peers(_))
+                && delivery
+                    .egress
+                    .is_none_or(|it| it.destination == destination)
+        };
+        let Some(matched) = delivery
+            .selection
+            .service
+            .filter(|it| is_unchecked(it.service))
+        else {
+            return;
+        };
+        let fib = &self.topology.plan.fib;
+        let Some(route) = fib.lookup_with(&self.routing.fib, destination.ip) else {
+            return;
+        };
+        let is_narrower = route.prefix.prefix_len() > matched.prefix_len;
+        let is_connected = route.path.origin() == Origin::Connected;
+        match route.path.target() {
+            Target::Blackhole if is_narrower => {
+                delivery.egress = None;
+                delivery.obstacle = delivery.is_to_peer().then_some(DropReason::NoRoute);
+            }
+            Target::Hops(hops) if is_narrower || is_connected => {
+                let exit = delivery.egress.map(|it| it.hop.interface);
+                let is_inner = |giid| Some(giid) != exit && !self.is_uplink(giid);
+                // The next hop of a default service is an uplink even without NAT.
+                let leaves_site = exit.is_some_and(|it| self.is_uplink(it))
+                    || is_connected && matched.prefix_len == 0;
+                if leaves_site && hops.iter().all(|it| is_inner(it.interface)) {
+                    delivery.bypass = Some(DropReason::InnerDestination);
+                }
+            }
+            Target::Blackhole | Target::Hops(_) => {}
+        }
+    }
+
+    /// Applies the firewall rules and the access policy. A session that has lost its route is judged by its `current` path.
+    pub(super) fn authorize(
+        self,
+        ingress: Giid,
+        key: &FlowKey,
+        delivery: &Delivery<'a>,
+        current: Option<CurrentPath>,
+    ) -> Result<Verdict<'a>, Refusal<'a>> {
+        let routed = delivery.egress.map(|it| (it.hop, it.destination));
+        let path = routed.or(current.map(|it| (it.hop, it.destination)));
+        let flow = Flow {
+            ingress,
+            egress: path.map(|(hop, _)| hop.interface),
+            tenant: delivery.selection.tenant,
+            key: path.map_or_else(|| self.classified(key), |(_, dst)| FlowKey { dst, ..*key }),
+        };
+        let policy = self.policy();
+        let verdict =
+            policy.authorize(delivery.selection, (&flow, key.dst.port), delivery.bypass)?;
+        delivery.obstacle.map_or(Ok(verdict), |it| Err(it.into()))
+    }
+
+    /// `key` as services see it: with the local address of a 1:1 mapping. Otherwise access to the Internet would include
+    /// the mapped hosts.
+    pub(crate) fn classified(self, key: &FlowKey) -> FlowKey {
+        let mapped = self.policy().nat().to_local(key.dst.ip);
         let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
         FlowKey { dst, ..*key }
     }
 
-    /// Adds the return path and source NAT to `egress`.
-    fn session_path(
-        &self,
+    /// Adds the return path and source NAT to the egress of `delivery`.
+    pub(crate) fn session_path(
+        self,
         interface: &Interface,
         key: &FlowKey,
-        verdict: &Verdict<'_>,
-        egress: Egress<'_>,
+        delivery: &Delivery<'_>,
     ) -> Result<SessionPath, DropReason> {
         let Egress {
             hop: forward,
@@ -99,8 +298,8 @@ impl Env {
             pool,
             is_live,
             ..
-        } = egress;
-        let (rules, ingress) = (self.topology.plan.policy.nat(), interface.plan.giid);
+        } = delivery.egress.ok_or(DropReason::NoRoute)?;
+        let (rules, ingress) = (self.policy().nat(), interface.plan.giid);
         if self.topology.is_broadcast(forward.neighbor) {
             return Err(DropReason::Multicast);
         }
@@ -121,12 +320,12 @@ impl Env {
             self.return_hop(interface, key)?
         };
         let hops = Hops { forward, reverse };
-        if !is_redirected && self.is_relay(interface, key, verdict, hops) {
+        if !is_redirected && self.is_relay(interface, key, delivery.selection.tenant, hops) {
             return Err(DropReason::RelayDenied);
         }
         let external = match rules.to_remote(ingress, forward.interface, key.src.ip) {
             Some(remote) => Some(remote),
-            None => self.external(verdict, (forward, pool), key)?,
+            None => self.external(delivery, (forward, pool), key)?,
         };
         // Reflection: without source NAT the server would answer the client directly (RFC 5382 REQ-8).
         let reflected = (is_redirected && forward.interface == ingress).then_some(key.dst.ip);
@@ -138,34 +337,16 @@ impl Env {
         })
     }
 
-    /// The next hop and source NAT address of a session from an SVR peer, which allows only NAT from port blocks.
-    pub(super) fn peer_egress(
-        &self,
-        verdict: &Verdict<'_>,
-        key: &FlowKey,
-        session: Option<&Session>,
-    ) -> Result<(Hop, Option<IpAddr>), DropReason> {
-        let egress = self
-            .egress(verdict, key, session)
-            .filter(|it| it.destination == key.dst)
-            .ok_or(DropReason::NoRoute)?;
-        let external = self.external(verdict, (egress.hop, egress.pool), key)?;
-        if external.is_some_and(|it| !self.shared.steering.has_port_blocks(it)) {
-            return Err(DropReason::NatNoAddress);
-        }
-        Ok((egress.hop, external))
-    }
-
     /// The group of sessions that leave by `forward`.
-    pub(super) fn group_of(&self, forward: Hop) -> GroupId {
+    pub(super) fn group_of(self, forward: Hop) -> GroupId {
         let egress = self.topology.by_giid(forward.interface);
         egress.map_or(GroupId::First, |egress| egress.plan.group)
     }
 
     /// The source NAT address: from the next hop's pool, the interface's pool, or the interface.
     fn external(
-        &self,
-        verdict: &Verdict<'_>,
+        self,
+        delivery: &Delivery<'_>,
         (hop, pool): (Hop, Option<&NatPool>),
         key: &FlowKey,
     ) -> Result<Option<IpAddr>, DropReason> {
@@ -173,13 +354,13 @@ impl Env {
             .topology
             .by_giid(hop.interface)
             .ok_or(DropReason::NoRoute)?;
-        if !verdict.source_nat {
+        if delivery.service().is_some_and(|it| !it.source_nat) {
             return Ok(None);
         }
-        let rules = self.topology.plan.policy.nat().interface(hop.interface);
+        let rules = self.policy().nat().interface(hop.interface);
         let address = match pool.or_else(|| rules?.default_pool.as_deref()) {
             Some(pool) => pool
-                .address_for(verdict.tenant, key.src.ip)
+                .address_for(delivery.selection.tenant, key.src.ip)
                 .ok_or(DropReason::NatNoPool)?,
             None if egress.plan.source_nat => {
                 egress
@@ -193,8 +374,40 @@ impl Env {
     }
 }
 
+impl<'a> Delivery<'a> {
+    /// The service that delivers the flow.
+    pub(crate) fn service(&self) -> Option<&'a session::policy::Service> {
+        let matched = self.selection.service.filter(|_| self.bypass.is_none());
+        matched.map(|it| it.service)
+    }
+
+    pub(crate) fn is_to_peer(&self) -> bool {
+        self.service()
+            .is_some_and(|it| matches!(it.route, Route::Peers(_)))
+    }
+}
+
+impl Env {
+    /// The next hop and source NAT address of a session from an SVR peer, which allows only NAT from port blocks.
+    pub(super) fn peer_egress(
+        &self,
+        delivery: &Delivery<'_>,
+        key: &FlowKey,
+    ) -> Result<(Hop, Option<IpAddr>), DropReason> {
+        let egress = delivery.egress.filter(|it| it.destination == key.dst);
+        let egress = egress.ok_or(DropReason::NoRoute)?;
+        let external = self
+            .decider()
+            .external(delivery, (egress.hop, egress.pool), key)?;
+        if external.is_some_and(|it| !self.shared.steering.has_port_blocks(it)) {
+            return Err(DropReason::NatNoAddress);
+        }
+        Ok((egress.hop, external))
+    }
+}
+
 /// An interface as policy sees it.
-pub(super) const fn ingress(interface: &Interface) -> Ingress<'_> {
+pub(crate) const fn ingress(interface: &Interface) -> Ingress<'_> {
     Ingress {
         interface: interface.plan.giid,
         tenant: interface.plan.tenant.as_ref(),

@@ -1,6 +1,6 @@
 //! Records the pipeline's decisions: hit counts, recent drops and session records.
 
-use session::policy::PolicyMatch;
+use session::policy::Rule;
 use session::{Ingress, Session, Verdict};
 use types::{Direction, DropReason, FlowKey};
 use wire::packet::{Frame, parse};
@@ -22,7 +22,11 @@ const UNLISTED: [DropReason; 3] = [
 ];
 
 /// Refusals of a new flow, which get a session record.
-const DENIALS: [DropReason; 10] = [
+const DENIALS: [DropReason; 14] = [
+    DropReason::FirewallDropped,
+    DropReason::FirewallRejected,
+    DropReason::FirewallRateLimited,
+    DropReason::InnerDestination,
     DropReason::AccessDenied,
     DropReason::NoService,
     DropReason::HostServiceDenied,
@@ -37,8 +41,14 @@ const DENIALS: [DropReason; 10] = [
 
 impl Env {
     pub(super) fn log_start(&self, session: Option<&Session>, verdict: &Verdict<'_>) {
+        if let Some((rule, session)) = verdict.firewall_rule.zip(session) {
+            let sender = (session.arrives_at(Direction::Forward), verdict.tenant);
+            self.record_rule(sender, &session.context(), rule, None);
+        }
         let mut log = self.counters.flow_log.lock();
-        log.hits.count(verdict.tenant, Some(verdict.rule));
+        if verdict.firewall_rule.is_none() {
+            log.hits.count(verdict.tenant, Some(verdict.rule));
+        }
         if let Some(session) = session.filter(|_| self.recorded.starts) {
             log.queue.push(FlowRecord::of_session(
                 FlowEvent::Start,
@@ -82,36 +92,68 @@ impl Env {
     pub(super) fn log_drop(&self, from: &Ingress<'_>, key: &FlowKey, reason: DropReason) {
         let policy = &self.topology.plan.policy;
         let is_transit = self.topology.own(key.dst.ip).is_none() || policy.is_forwarded(key);
-        let mut found = policy.lookup(from, &self.classified(key));
+        let selection = policy.select(from, &self.decider().classified(key));
+        let tenant = selection.tenant;
+        let service = selection.service.map(|it| it.service);
         let is_denied = reason == DropReason::AccessDenied;
         // A rule that contradicts the reason was never consulted, as for a reply.
-        let is_relevant = found.rule.is_some_and(|it| it.allows != is_denied);
-        if !is_transit
-            || !is_relevant
-            || matches!(reason, DropReason::NoService | DropReason::Multicast)
-        {
-            found = PolicyMatch {
-                tenant: found.tenant,
-                ..PolicyMatch::default()
-            };
-        }
+        let access_rule = service
+            .and_then(|it| it.rule(tenant, key.src.ip))
+            .filter(|it| {
+                is_transit
+                    && it.allows != is_denied
+                    && !matches!(reason, DropReason::NoService | DropReason::Multicast)
+            });
+        let firewall_rule = matches!(
+            reason,
+            DropReason::FirewallDropped
+                | DropReason::FirewallRejected
+                | DropReason::FirewallRateLimited
+        )
+        .then(|| self.firewall_rule(from, key, is_transit));
         let drop = RecentDrop {
             unix_ms: self.unix_ms,
             packets: 1,
             reason,
             ingress: from.interface,
             key: *key,
-            tenant: found.tenant.cloned(),
-            service: found.service.cloned(),
-            rule: found.rule.map(|it| it.text.clone()),
+            tenant: tenant.cloned(),
+            service: access_rule.and(service).map(|it| it.name.clone()),
+            rule: firewall_rule
+                .unwrap_or(access_rule)
+                .map(|it| it.text.clone()),
         };
         let mut log = self.counters.flow_log.lock();
-        if is_transit && (is_denied || reason == DropReason::NoService) {
-            log.hits.count(found.tenant, found.rule);
+        if is_transit && is_denied {
+            log.hits.count(tenant, access_rule);
+        } else if is_transit
+            && matches!(reason, DropReason::NoService | DropReason::InnerDestination)
+        {
+            log.hits.count(tenant, None);
         }
         if self.recorded.denials && DENIALS.contains(&reason) {
             log.queue.push_denial(&drop);
         }
         log.drops.add(drop);
+    }
+
+    /// The firewall rule that decides `key`.
+    fn firewall_rule<'a>(
+        &'a self,
+        from: &Ingress<'a>,
+        key: &FlowKey,
+        is_transit: bool,
+    ) -> Option<&'a Rule> {
+        let decider = self.decider();
+        let rule = if is_transit {
+            let delivery = decider.delivery(from, key, None);
+            let decision = decider.authorize(from.interface, key, &delivery, None);
+            decision.map_or_else(|it| it.rule, |it| it.firewall_rule)
+        } else {
+            let decision =
+                decider.decide_local(self.topology.by_giid(from.interface)?, key, Ok(()));
+            decision.unwrap_or_else(|it| it.rule)
+        };
+        rule.map(|it| &it.label)
     }
 }

@@ -158,7 +158,7 @@ impl Env {
     /// Prefers the interface of the source address, so that a reply leaves by the uplink of its request.
     pub(crate) fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
         let topology = &self.topology;
-        let through = |interface| self.reply_hop(interface, &flow.reversed()).ok();
+        let through = |interface| self.decider().reply_hop(interface, &flow.reversed()).ok();
         let home = topology
             .own(flow.src.ip)
             .and_then(|own| topology.interface(own.port));
@@ -167,6 +167,7 @@ impl Env {
             let is_live = |hop: &Hop| self.routing.next_hops.is_live(*hop);
             let uplinks = topology.interfaces.iter().filter(|it| it.plan.source_nat);
             let mut hops = self
+                .decider()
                 .uplink_hop(flow)
                 .into_iter()
                 .chain(routed)

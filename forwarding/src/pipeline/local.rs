@@ -1,6 +1,6 @@
 //! Handles packets to this node's own addresses.
 //!
-//! Local services get their packets, and echo requests are answered.
+//! Firewall rules apply first. Local services get their packets, and echo requests are answered.
 //! On a NAT address, packets that match no session are dropped silently
 //! (RFC 5382 REQ-4), which also gives scanners no response. On other addresses the sender gets an
 //! error.
@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use types::DropReason;
 use wire::icmp::Cause;
-use wire::{Payload, build, rewrite};
+use wire::{IpPacket, Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
@@ -19,6 +19,19 @@ use crate::state::outbox::Outbox;
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet to the address `own`, which belongs to no session.
     pub(super) fn local(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        own: Own,
+    ) -> Result<Outcome, DropReason> {
+        let outcome = self.serve(interface, packet, own);
+        if outcome == Err(DropReason::FirewallRejected) {
+            self.reject(interface, packet);
+        }
+        outcome
+    }
+
+    fn serve(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -41,19 +54,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             // RFC 9568 §6.4.3.
             return Err(DropReason::NotAccepted);
         }
+        if is_for_heartbeat_thread(&packet.ip, own) {
+            return Ok(Outcome::Consumed);
+        }
+        if is_request(&packet.ip, own) {
+            let exposure = self.env.decider().check_exposure(interface, own);
+            self.env.check_local_rules(interface, packet, exposure)?;
+        }
         match packet.ip.payload {
             Payload::Echo { request: true, .. } => self.echo(interface, packet, own),
             Payload::Vrrp => Ok(Outcome::Consumed),
-            // The heartbeat thread receives BFD on its own socket.
-            Payload::Udp { .. } if !own.translated && wire::bfd::is_control(&packet.ip) => {
-                Ok(Outcome::Consumed)
-            }
-            // It also receives the replies to its probes.
-            Payload::Echo { request: false, .. } | Payload::Tcp { .. }
-                if !own.translated && wire::presence::is_ours(&packet.ip) =>
-            {
-                Ok(Outcome::Consumed)
-            }
             Payload::Echo { request: false, .. }
             | Payload::IcmpError(_)
             | Payload::OtherIcmp
@@ -104,6 +114,30 @@ impl<O: Outbox> Pipeline<'_, O> {
             .ok_or(DropReason::Malformed)?;
         self.out.transmit(interface.port, whole, Offload::None);
         Ok(Outcome::Sent)
+    }
+}
+
+/// The heartbeat thread receives BFD, and the replies to its probes, on its own socket.
+fn is_for_heartbeat_thread(ip: &IpPacket, own: Own) -> bool {
+    !own.translated
+        && (matches!(ip.payload, Payload::Udp { .. }) && wire::bfd::is_control(ip)
+            || matches!(
+                ip.payload,
+                Payload::Echo { request: false, .. } | Payload::Tcp { .. }
+            ) && wire::presence::is_ours(ip))
+}
+
+/// Whether the firewall rules apply. Mid-flow TCP to a NAT address is a late reply, and must get no reset.
+fn is_request(ip: &IpPacket, own: Own) -> bool {
+    match ip.payload {
+        Payload::Tcp { flags, .. } => !own.translated || flags.syn() && !flags.ack(),
+        Payload::Echo { request, .. } => request,
+        Payload::Udp { .. } | Payload::Other => true,
+        Payload::IcmpError(_)
+        | Payload::OtherIcmp
+        | Payload::Ndp(_)
+        | Payload::Vrrp
+        | Payload::LaterFragment => false,
     }
 }
 

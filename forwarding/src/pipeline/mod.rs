@@ -23,6 +23,8 @@ mod classify;
 mod cross_node;
 mod decision;
 mod egress;
+mod fate;
+mod firewall;
 mod flooded;
 mod flow_log;
 mod icmp_errors;
@@ -54,8 +56,9 @@ use crate::state::env::Env;
 use crate::state::local::State;
 use crate::state::outbox::{InputFrame, Outbox, Stage};
 
+pub(crate) use decision::{Decider, Delivery, ingress as policy_ingress};
+pub(crate) use fate::Revalidated;
 pub use punt::flow_of;
-pub(crate) use revalidate::Revalidated;
 
 /// What became of a packet that was not dropped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

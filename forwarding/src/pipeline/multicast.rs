@@ -96,7 +96,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Err(DropReason::MartianSource);
             }
         } else if !(upstream == Some(ingress) && self.is_external_source(&ip)) {
-            env.reverse_hop(interface, &flow_of(&ip))?;
+            env.decider().reverse_hop(interface, &flow_of(&ip))?;
         }
         // Local streams also go upstream (RFC 4605 §4.2), unless that would bypass source NAT.
         let upstream = upstream.filter(|it| {

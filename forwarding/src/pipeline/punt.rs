@@ -15,6 +15,7 @@ use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict, Punted};
 
 pub(super) const BOOTPS: u16 = 67;
 const BOOTPC: u16 = 68;
+const DNS: u16 = 53;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Punts routing protocols, DHCP and router solicitations before the session lookup. Returns whether a service took the packet.
@@ -60,6 +61,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let flow = flow_of(&packet.ip);
         if !matches!(flow.protocol, Protocol::TCP | Protocol::UDP) || flow.dst.ip != packet.ip.dst {
             return Ok(false);
+        }
+        if self.offer(PuntService::Client, interface, packet)? {
+            return Ok(true);
         }
         if self.offer(PuntService::Dns, interface, packet)? {
             // A later fragment has no port, so it may belong to either service.
@@ -107,18 +111,32 @@ impl<O: Outbox> Pipeline<'_, O> {
             is_active: !plan.shared || env.part(interface).has_role(),
             tenant: env.topology.plan.policy.tenant(&ingress, flow.src.ip),
         };
-        let class = match (subscriber.filter)(&candidate) {
+        let denied = Err(DropReason::HostServiceDenied);
+        let (class, default) = match (subscriber.filter)(&candidate) {
             PuntVerdict::Ignore => return Ok(false),
-            PuntVerdict::Deny => return Err(DropReason::HostServiceDenied),
-            PuntVerdict::Accept => 0,
-            PuntVerdict::AcceptClass(class) => class,
+            // A rule cannot open a service on an interface that does not offer it, but its action and counter apply.
+            PuntVerdict::Deny => {
+                return env
+                    .check_local_rules(interface, packet, denied)
+                    .and(denied)
+                    .map(|()| false);
+            }
+            PuntVerdict::Accept => (0, Ok(())),
+            PuntVerdict::AcceptClass(class) => (class, Ok(())),
+            PuntVerdict::Restricted(class) => (class, denied),
         };
-        if matches!(service, PuntService::Dns | PuntService::Host) {
+        if is_filtered(service, &flow) {
+            env.check_local_rules(interface, packet, default)?;
+        }
+        if matches!(
+            service,
+            PuntService::Dns | PuntService::Host | PuntService::Client
+        ) {
             check_addresses(flow.src.ip, flow.dst.ip)?;
             if env.topology.own(flow.src.ip).is_some() || env.topology.is_broadcast(flow.src.ip) {
                 return Err(DropReason::MartianSource);
             }
-            env.reply_hop(interface, &flow)?;
+            env.decider().reply_hop(interface, &flow)?;
         }
         env.shared.punt.charge((service, class), plan, env.now)?;
         let (frame, offload) = finished(packet)?;
@@ -184,6 +202,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             .punt(interface.plan.giid, frame, offload)
             .map_err(|_| DropReason::QueueFull)
     }
+}
+
+/// Whether firewall rules apply. DHCP, routing protocols and the answers of upstream resolvers are exempt.
+pub(super) fn is_filtered(service: PuntService, flow: &FlowKey) -> bool {
+    service == PuntService::Host || service == PuntService::Dns && flow.dst.port == DNS
 }
 
 /// The packet's flow, with ports of 0 if it has none. An ICMP error belongs to the reverse of the flow that it quotes.

@@ -2,53 +2,59 @@
 
 use std::net::IpAddr;
 
-use session::Verdict;
 use session::table::Hops;
 use types::{DropReason, FlowKey, Hop};
 
-use super::decision::ingress;
+use super::decision::{Decider, ingress};
 use crate::model::plan::Interface;
-use crate::state::env::Env;
 
-impl Env {
-    /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
-    pub(crate) fn reply_hop(
-        &self,
-        interface: &Interface,
+impl Decider<'_> {
+    /// The next hop of the flow `key` to `destination`, by an interface that `suits`.
+    pub(super) fn route(
+        self,
+        destination: IpAddr,
         key: &FlowKey,
-    ) -> Result<Hop, DropReason> {
+        suits: impl Fn(types::Giid) -> bool,
+    ) -> Option<Hop> {
+        self.routing
+            .hop(&self.topology.plan.fib, destination, key, suits)
+    }
+
+    /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
+    pub(crate) fn reply_hop(self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
         self.reverse_hop(interface, key)
             .or_else(|reason| self.reply_gateway(interface, key).ok_or(reason))
             .or_else(|_| self.return_hop(interface, key))
     }
 
     /// The gateway of `interface`, unless the source belongs to an internal or a blackholed network.
-    fn reply_gateway(&self, interface: &Interface, key: &FlowKey) -> Option<Hop> {
+    fn reply_gateway(self, interface: &Interface, key: &FlowKey) -> Option<Hop> {
         let (plan, source) = (&self.topology.plan, key.src.ip);
-        let is_external = plan
-            .fib
-            .lookup_with(&self.routing.fib, source)
-            .is_none_or(|route| {
-                route.prefix.prefix_len() == 0
-                    || route
-                        .path
-                        .target()
-                        .hops()
-                        .iter()
-                        .any(|hop| self.is_uplink(hop.interface))
-            });
         let gateways = &plan.policy.nat().interface(interface.plan.giid)?.gateways;
         let neighbor = *gateways
             .iter()
             .find(|it| it.is_ipv4() == source.is_ipv4())?;
-        is_external.then_some(Hop {
+        self.is_external(source).then_some(Hop {
             interface: interface.plan.giid,
             neighbor,
         })
     }
 
+    /// Whether `address` has no route, only a default route, or a route through an uplink.
+    pub(super) fn is_external(self, address: IpAddr) -> bool {
+        let route = self
+            .topology
+            .plan
+            .fib
+            .lookup_with(&self.routing.fib, address);
+        route.is_none_or(|route| {
+            let mut hops = route.path.target().hops().iter();
+            route.prefix.prefix_len() == 0 || hops.any(|hop| self.is_uplink(hop.interface))
+        })
+    }
+
     /// Whether `interface` is one of several uplinks of a service.
-    pub(super) fn is_multi_wan(&self, interface: types::Giid) -> bool {
+    pub(super) fn is_multi_wan(self, interface: types::Giid) -> bool {
         self.topology
             .plan
             .policy
@@ -58,7 +64,7 @@ impl Env {
     }
 
     /// Whether `interface` has source NAT or is one of several uplinks.
-    pub(super) fn is_uplink(&self, interface: types::Giid) -> bool {
+    pub(crate) fn is_uplink(self, interface: types::Giid) -> bool {
         self.is_multi_wan(interface)
             || self
                 .topology
@@ -67,8 +73,8 @@ impl Env {
     }
 
     /// The route back to the source through the ingress interface: the strict reverse path check of RFC 3704.
-    pub(super) fn reverse_hop(
-        &self,
+    pub(crate) fn reverse_hop(
+        self,
         interface: &Interface,
         key: &FlowKey,
     ) -> Result<Hop, DropReason> {
@@ -77,8 +83,8 @@ impl Env {
     }
 
     /// The route back to the source, through the ingress interface or an equivalent one.
-    pub(super) fn return_hop(
-        &self,
+    pub(crate) fn return_hop(
+        self,
         interface: &Interface,
         key: &FlowKey,
     ) -> Result<Hop, DropReason> {
@@ -95,7 +101,7 @@ impl Env {
     }
 
     /// Whether `source` gains no access by arriving on `one` instead of `other`.
-    fn are_equivalent(&self, one: &Interface, other: &Interface, source: IpAddr) -> bool {
+    fn are_equivalent(self, one: &Interface, other: &Interface, source: IpAddr) -> bool {
         let policy = &self.topology.plan.policy;
         let tenant = policy.tenant(&ingress(one), source);
         let is_internet = || {
@@ -113,10 +119,10 @@ impl Env {
 
     /// Whether a host on an uplink would use the router to reach an uplink. A public service alone must not allow that.
     pub(super) fn is_relay(
-        &self,
+        self,
         interface: &Interface,
         key: &FlowKey,
-        verdict: &Verdict<'_>,
+        tenant: Option<&types::Name>,
         Hops { forward, reverse }: Hops,
     ) -> bool {
         let ingress = interface.plan.giid;
@@ -126,10 +132,7 @@ impl Env {
                 || self.topology.translates(interface)
                     && egress.is_some_and(|it| self.topology.translates(it));
         }
-        if self.is_multi_wan(ingress)
-            && self.is_uplink(forward.interface)
-            && verdict.tenant.is_none()
-        {
+        if self.is_multi_wan(ingress) && self.is_uplink(forward.interface) && tenant.is_none() {
             return true;
         }
         if forward.interface != ingress {
@@ -145,7 +148,7 @@ impl Env {
         let has_default = self
             .route(unspecified, key, |giid| giid == ingress)
             .is_some();
-        let is_local_tenant = verdict.tenant.is_some() && reverse.neighbor == key.src.ip;
+        let is_local_tenant = tenant.is_some() && reverse.neighbor == key.src.ip;
         self.topology.translates(interface) || has_default && !is_local_tenant
     }
 }

@@ -1,36 +1,14 @@
-//! Revalidates a session after a change of policy, routes or next-hop state.
-//!
-//! - *Policy refuses it*: it ends.
-//! - *It has no route*: its packets are dropped, and it waits for one.
-//! - *Another next hop with the same source address*: it moves.
-//! - *Another source NAT address*: the remote host would not recognize it, so it stays while its next hop is live. Then it
-//!   ends: the next UDP packet opens a new session, and TCP is reset.
-//! - *Its NAT target or source NAT address is no longer in use*: it ends in the same way.
+//! Applies the result of a revalidation to a session; `fate.rs` has the rules.
 
 use std::net::IpAddr;
 
 use session::table::{Hops, Session, Slot};
 use types::{Direction, Hop, TcpState};
 
-use super::{Packet, Pipeline};
+use super::{Packet, Pipeline, Revalidated};
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::{Ending, Modification};
-
-/// The result of revalidating a session.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Revalidated {
-    /// Nothing.
-    Stays,
-    /// It goes on another way.
-    Moves(Hops),
-    /// It has been given other waypoints.
-    Rewired,
-    /// It cannot continue with its translation, and the initiator is told to reconnect.
-    Aborted,
-    /// It would not be opened like this any more.
-    Ends,
-}
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Lets the session in `slot` follow the plan, and says what that meant for it. The caller takes its flows back from the
@@ -44,7 +22,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let fate = match session.peered() {
             Some(_) => self.follow_paths(slot),
-            None => self.fate(session),
+            None => self.env.decider().fate(&session.into()),
         };
         let how = match fate {
             Revalidated::Stays => return fate,
@@ -64,66 +42,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         self.env.counters.modify(how);
         fate
-    }
-
-    fn fate(&self, session: &Session) -> Revalidated {
-        let topology = &self.env.topology;
-        let Some(interface) = topology.by_giid(session.arrives_at(Direction::Forward)) else {
-            return Revalidated::Ends;
-        };
-        let key = session.key(Direction::Forward);
-        let Ok(decision) = self.env.decide_for(interface, &key, Some(session)) else {
-            return Revalidated::Ends;
-        };
-        let (now, destination) = (session.hops(), session.key(Direction::Reverse).src);
-        let hops = match decision.path.ok() {
-            // A new port forward leaves existing sessions alone.
-            Some(path) if path.destination != destination && destination == key.dst => now,
-            Some(path) if path.destination != destination => return Revalidated::Aborted,
-            Some(path) if path.external == hidden_by(session) => path.hops,
-            None if destination != key.dst && decision.group.is_some()
-                || !self.is_open(session) =>
-            {
-                return Revalidated::Ends;
-            }
-            Some(_) if now.forward.is_closed() || !self.is_open(session) => {
-                return Revalidated::Aborted;
-            }
-            Some(path) if path.is_live && self.env.has_failed(&decision.verdict, now.forward) => {
-                return Revalidated::Aborted;
-            }
-            Some(path) => Hops {
-                forward: now.forward,
-                ..path.hops
-            },
-            None => Hops {
-                forward: now.forward.closed(),
-                reverse: now.reverse.closed(),
-            },
-        };
-        if hops == now {
-            Revalidated::Stays
-        } else {
-            Revalidated::Moves(hops)
-        }
-    }
-
-    /// Whether the egress interface of `session` still exists and has its source NAT address.
-    fn is_open(&self, session: &Session) -> bool {
-        let (ingress, giid) = (
-            session.arrives_at(Direction::Forward),
-            session.hop(Direction::Forward).interface,
-        );
-        let rules = self.env.topology.plan.policy.nat();
-        self.env.topology.by_giid(giid).is_some_and(|egress| {
-            hidden_by(session).is_none_or(|external| {
-                egress.plan.source_nat && egress.plan.addresses.iter().any(|it| it.ip == external)
-                    || rules
-                        .pool_entries(giid)
-                        .any(|it| it.prefix.contains(&external))
-                    || rules.to_remote(ingress, giid, session.context().src.ip) == Some(external)
-            })
-        })
     }
 
     /// Whether a packet that waited for `dead`, which does not answer, has another way by now. A session that stayed there only
@@ -148,7 +66,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             return false;
         }
         let ingress = self.env.topology.interface(packet.ingress);
-        let wanted = ingress.and_then(|ingress| self.env.decide(ingress, &key).ok()?.path.ok());
+        let wanted =
+            ingress.and_then(|ingress| self.env.decider().decide(ingress, &key).ok()?.path.ok());
         let leaves = wanted.is_some_and(|it| !is_dead(it.hops.forward));
         if let Some(hit) = known.filter(|_| leaves) {
             self.end(hit.slot, Ending::Policy);

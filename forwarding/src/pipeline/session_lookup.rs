@@ -51,6 +51,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                     Ok(None) => return Ok(Outcome::Waiting),
                     Err(reason) => {
                         self.note_setup(key.protocol, false);
+                        if reason == DropReason::FirewallRejected {
+                            self.reject(interface, packet);
+                        }
                         return Err(reason);
                     }
                 },
@@ -97,6 +100,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MartianSource);
         }
         self.env
+            .decider()
             .return_hop(interface, &session.key(hit.direction))
             .map(drop)
     }

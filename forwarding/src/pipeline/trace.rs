@@ -1,13 +1,13 @@
 //! Evaluates a first packet with the pipeline's own checks, without opening a session.
 
-use session::{Hit, Route, Shortage, Verdict};
+use session::{Hit, Route, Shortage};
 use types::{DropReason, Endpoint, FlowKey, Hop, Protocol};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload};
 
 use super::Pipeline;
 use super::classify::answers;
-use super::decision::{SessionPath, ingress};
+use super::decision::{CurrentPath, SessionDecision, SessionPath, ingress};
 use super::ingress::check_addresses;
 use crate::model::plan::{Interface, Own, OwnRole, Topology};
 use crate::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
@@ -44,7 +44,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let hop = match (known.filter(|_| query.candidate.is_none()), own) {
             (Some(hit), _) => self.trace_session(interface, hit, &mut trace),
             (None, Some(own)) if !self.has_inside(interface, key) && !policy.is_forwarded(key) => {
-                let drop = env.trace_local(interface, key, own).err();
+                let drop = env.trace_local(interface, key, own, &mut trace).err();
                 return Some(Trace {
                     drop,
                     is_local: true,
@@ -61,7 +61,13 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn owns_new_flow(&self, interface: &Interface, key: &FlowKey) -> bool {
         let steering = &self.env.shared.steering;
-        let owner = match self.env.decide(interface, key).and_then(|it| it.path) {
+        let owner = match self
+            .env
+            .decider()
+            .decide(interface, key)
+            .map_err(DropReason::from)
+            .and_then(|it| it.path)
+        {
             Ok(SessionPath {
                 destination: dst, ..
             }) if dst != key.dst => steering.shard(&FlowKey { dst, ..*key }, Arrival::Inside),
@@ -82,10 +88,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (key, leaving) = (session.key(hit.direction), session.outgoing(hit.direction));
         trace.service = Some(session.service().clone());
         if hit.direction == types::Direction::Forward
-            && let Ok(decision) = self.env.decide_for(interface, &key, Some(session))
+            && let Ok(decision) =
+                self.env
+                    .decider()
+                    .decide_for(interface, &key, Some(CurrentPath::of(session)))
         {
             trace.rule = Some(decision.verdict.rule.text.clone());
-            trace.route = self.env.trace_route(&decision.verdict, &key, Some(session));
+            trace.route = self.env.trace_route(&decision, &key);
         }
         if let Some(peered) = session.peered() {
             trace.route = Some(TraceRoute::Peer {
@@ -115,16 +124,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.topology.own(key.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
-        let found = policy.lookup(&ingress(interface), &env.classified(key));
-        trace.service = found.service.cloned();
-        trace.rule = found.rule.map(|it| it.text.clone());
-        let rules = found.service.into_iter().flat_map(|it| policy.rules(it));
+        let selection = policy.select(&ingress(interface), &env.decider().classified(key));
+        let service = selection.service.map(|it| it.service);
+        trace.service = service.map(|it| it.name.clone());
+        let rules = service.into_iter().flat_map(|it| &it.rules);
         trace.allowing_rules = rules
             .filter(|it| it.allows)
             .take(LISTED_RULES)
             .map(|it| it.text.clone())
             .collect();
-        let decision = env.decide(interface, key)?;
+        let decision = env.decider().decide(interface, key);
+        let access_rule = service.and_then(|it| it.rule(selection.tenant, key.src.ip));
+        let rule = match &decision {
+            Ok(decision) => Some(decision.verdict.rule),
+            Err(refusal) => refusal.rule.map(|it| &it.label).or(access_rule),
+        };
+        trace.rule = rule.map(|it| it.text.clone());
+        let decision = decision?;
+        trace.service = Some(decision.verdict.service.clone());
         if let Route::Peers(preference) = decision.verdict.route {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
@@ -138,7 +155,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             });
             return Ok((wiring.hops.forward, true));
         }
-        trace.route = env.trace_route(&decision.verdict, key, None);
+        trace.route = env.trace_route(&decision, key);
         let path = decision.path?;
         trace.nat_source = path.external;
         trace.nat_destination = Some(path.destination).filter(|it| *it != key.dst);
@@ -150,11 +167,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     fn trace_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
-        let table = &mut self.state.table;
-        match table
-            .shortage(key.src.ip)
-            .filter(|it| !table.has_victim(key, *it, self.env.now))
-        {
+        let shortage = self.state.table.shortage(key.src.ip);
+        match shortage.filter(|it| !self.can_evict(key, *it)) {
             None => Ok(()),
             Some(Shortage::Host) => Err(DropReason::HostLimit),
             Some(Shortage::Table | Shortage::Ports(_)) => Err(DropReason::SessionTableFull),
@@ -187,10 +201,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .lock()
             .check_flow(&inside, external, self.env.now);
         if checked == Err(DropReason::NatExhausted)
-            && self
-                .state
-                .table
-                .has_victim(&inside, Shortage::Ports(external), self.env.now)
+            && self.can_evict(&inside, Shortage::Ports(external))
         {
             return Ok(());
         }
@@ -253,23 +264,15 @@ impl Env {
         }
         let back = self.route(query.key.src.ip, &query.key, |_| true);
         back.and_then(|hop| self.topology.by_giid(hop.interface))
-            .or_else(|| all.find(|it| self.is_uplink(it.plan.giid)))
+            .or_else(|| all.find(|it| self.decider().is_uplink(it.plan.giid)))
     }
 
-    fn trace_route(
-        &self,
-        verdict: &Verdict<'_>,
-        key: &FlowKey,
-        session: Option<&session::Session>,
-    ) -> Option<TraceRoute> {
-        let key = self.classified(key);
-        match verdict.route {
+    fn trace_route(&self, decision: &SessionDecision<'_>, key: &FlowKey) -> Option<TraceRoute> {
+        let key = self.decider().classified(key);
+        match decision.verdict.route {
             Route::Hops(_) => {
-                let name = self.egress(verdict, &key, session).and_then(|it| it.route);
-                Some(
-                    name.cloned()
-                        .map_or(TraceRoute::Undelivered, TraceRoute::Service),
-                )
+                let name = decision.service_route.cloned();
+                Some(name.map_or(TraceRoute::Undelivered, TraceRoute::Service))
             }
             Route::Learned => {
                 let entry = self
@@ -289,15 +292,27 @@ impl Env {
         interface: &Interface,
         key: &FlowKey,
         own: Own,
+        trace: &mut Trace,
     ) -> Result<(), DropReason> {
-        if let Some(result) =
-            first_packet(interface, key).and_then(|ip| self.trace_punt(interface, key, &ip))
-        {
+        let decider = self.decider();
+        let mut rules = |default| {
+            let decision = decider.decide_local(interface, key, default);
+            trace.rule = decision
+                .unwrap_or_else(|it| it.rule)
+                .map(|it| it.label.text.clone());
+            decision.map(drop).map_err(DropReason::from)
+        };
+        let punted = first_packet(interface, key)
+            .and_then(|ip| self.trace_punt(interface, key, &ip, &mut rules));
+        if let Some(result) = punted {
             return result;
         }
         let home = self.topology.interface(own.port);
         if own.role == OwnRole::Virtual && home.is_some_and(|it| !it.plan.accept_mode) {
             return Err(DropReason::NotAccepted);
+        }
+        if key.protocol != Protocol::VRRP {
+            rules(decider.check_exposure(interface, own))?;
         }
         match key.protocol {
             Protocol::ICMP | Protocol::ICMPV6 | Protocol::VRRP => Ok(()),
@@ -313,6 +328,7 @@ impl Env {
         interface: &Interface,
         key: &FlowKey,
         ip: &IpPacket,
+        rules: &mut impl FnMut(Result<(), DropReason>) -> Result<(), DropReason>,
     ) -> Option<Result<(), DropReason>> {
         if self
             .routing
@@ -346,13 +362,17 @@ impl Env {
             let subscriber = subscribers
                 .get(service)
                 .filter(|it| !it.queue.is_closed())?;
-            match (subscriber.filter)(&candidate) {
-                PuntVerdict::Ignore => None,
-                PuntVerdict::Deny => Some(Err(DropReason::HostServiceDenied)),
-                PuntVerdict::Accept | PuntVerdict::AcceptClass(_) => {
-                    Some(self.reply_hop(interface, key).map(drop))
-                }
+            let denied = Err(DropReason::HostServiceDenied);
+            let mut result = match (subscriber.filter)(&candidate) {
+                PuntVerdict::Ignore => return None,
+                PuntVerdict::Deny => return Some(rules(denied).and(denied)),
+                PuntVerdict::Restricted(_) => denied,
+                PuntVerdict::Accept | PuntVerdict::AcceptClass(_) => Ok(()),
+            };
+            if super::punt::is_filtered(*service, key) {
+                result = rules(result);
             }
+            Some(result.and(self.decider().reply_hop(interface, key).map(drop)))
         })
     }
 }

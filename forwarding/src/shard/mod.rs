@@ -185,6 +185,7 @@ impl Shard {
             }
         }
         self.apply_limits();
+        self.state.revalidation.note_new_plan();
         self.revalidate_all();
     }
 

@@ -45,13 +45,15 @@ pub enum PuntService {
     Dns,
     /// The same packets if the DNS forwarder ignores them, for the node's Linux.
     Host,
+    /// Replies on the connections that the node itself opens. They are offered before the other two.
+    Client,
 }
 
 impl PuntService {
     /// Packets per second, and the burst size.
     pub const fn limit(self) -> (u32, u32) {
         match self {
-            Self::Bgp => (50_000, 2_000),
+            Self::Bgp | Self::Client => (50_000, 2_000),
             Self::Ospf | Self::Pim | Self::PimData => (10_000, 500),
             Self::Bfd => (10_000, 200),
             Self::RouterDiscovery => (100, 50),
@@ -90,6 +92,8 @@ pub enum PuntVerdict {
     Accept,
     /// The same, with a separate rate limit for each class number.
     AcceptClass(u8),
+    /// The same, but only if a firewall rule allows the packet. Otherwise it is dropped as `host-service-denied`.
+    Restricted(u8),
     /// The packet is dropped as `host-service-denied`.
     Deny,
 }

@@ -22,6 +22,8 @@ pub(crate) struct Revalidation {
     pass: Option<Pass>,
     /// When the plan or the routes last changed.
     changed_at: Option<Instant>,
+    /// The running pass applies a new plan, which the other node may never have received.
+    has_new_plan: bool,
 }
 
 /// One scan of the session table.
@@ -55,6 +57,11 @@ impl Revalidation {
         self.pass = Some(Pass::new(now, now));
     }
 
+    /// Keeps the running pass until it is complete, however late a takeover comes.
+    pub(crate) const fn note_new_plan(&mut self) {
+        self.has_new_plan = true;
+    }
+
     /// Records a route change in the running pass. Returns `false` if no pass is running.
     pub(crate) const fn mark_outdated(&mut self, now: Instant) -> bool {
         let Some(pass) = &mut self.pass else {
@@ -71,11 +78,11 @@ impl Revalidation {
         self.pass = self.changed_at.map(|begun| Pass::new(begun, now));
     }
 
-    /// On a role change, drops a pass that the previously active node has had time to complete.
+    /// On a role change, drops a pass for routes that the previously active node has had time to complete.
     pub(crate) fn discard_if_old(&mut self, now: Instant) {
         self.pass = self
             .pass
-            .filter(|pass| now.saturating_since(pass.begun) < DONE);
+            .filter(|pass| self.has_new_plan || now.saturating_since(pass.begun) < DONE);
     }
 
     /// Whether the session in `slot` still has to be checked.
@@ -113,6 +120,7 @@ impl Revalidation {
                 ..pass
             })
         } else {
+            self.has_new_plan = false;
             pass.is_outdated
                 .then(|| Pass::new(pass.begun, now + REST * places))
         };

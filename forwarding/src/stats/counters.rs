@@ -97,6 +97,7 @@ pub(crate) struct FlowLog {
     pub(crate) hits: Hits,
     pub(crate) drops: RecentDrops,
     pub(crate) queue: RecordQueue,
+    pub(crate) rules: super::rule_log::RuleLog,
 }
 
 /// One worker; has cache lines of its own.

@@ -1,4 +1,4 @@
-//! Hit counts of access rules and tenants.
+//! Hit counts of firewall rules, access rules and tenants.
 
 use ahash::HashMap;
 use session::policy::Rule;
@@ -35,6 +35,16 @@ impl Hits {
     /// Sessions that `rule` has allowed, or packets that it has denied.
     pub fn of_rule(&self, rule: &Rule) -> u64 {
         self.rules.get(&rule.id).copied().unwrap_or_default()
+    }
+
+    /// Packets that the rate limit of the firewall rule `rule` has dropped.
+    pub fn limited_by(&self, rule: &Rule) -> u64 {
+        self.rules.get(&!rule.id).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn count_limited(&mut self, tenant: Option<&Name>, rule: &Rule) {
+        self.add_rule(!rule.id, 1);
+        self.count(tenant, None);
     }
 
     /// The counts of a tenant; `None` is the global one.

@@ -6,4 +6,5 @@ pub mod hits;
 pub mod ipfix;
 pub(crate) mod orphans;
 pub mod recent_drops;
+pub mod rule_log;
 pub mod sessions;

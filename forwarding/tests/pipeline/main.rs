@@ -11,6 +11,7 @@
 mod active_active;
 mod asymmetric;
 mod capacity;
+mod firewall;
 mod first_packets;
 mod fragments;
 mod listing;
@@ -22,6 +23,7 @@ mod nat_rules;
 mod next_hops;
 mod offload;
 mod path;
+mod policy_properties;
 mod port_forward;
 mod portless;
 mod punt;

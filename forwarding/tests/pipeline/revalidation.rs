@@ -284,12 +284,13 @@ fn a_standby_modifies_nothing_until_it_takes_over() {
     modify_all(&mut bench);
     assert_eq!(bench.counters[0].modified.get(), 1);
 
-    // By then the node that was active has done it.
+    // The node that was active may never have received the commit.
     bench.close();
     bench.reconfigure(routed(&[]));
     bench.advance(Duration::from_mins(2));
     bench.open(types::Epoch(EPOCH.0 + 2));
-    assert_eq!(bench.shards[0].revalidation_due(), None);
+    modify_all(&mut bench);
+    assert_eq!(bench.counters[0].modified.get(), 2);
 }
 
 /// A table that is told of another way takes the former one back from the fast path.

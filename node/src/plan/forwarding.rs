@@ -11,6 +11,7 @@ use forwarding::{FastPathPreference, InterfacePlan, Plan, PortKind};
 use routing::Unresolved;
 use types::{GroupId, InterfaceAddress, NodeId};
 
+use super::firewall::Fetched;
 use super::redundancy::Grouping;
 use super::{peers, policy, routes};
 
@@ -34,10 +35,21 @@ pub(crate) struct Process {
     pub(crate) fast_path: FastPathChoice,
 }
 
+impl Process {
+    /// For a plan that is only evaluated. Threads and sockets have no part in a decision.
+    pub(crate) const OFFLINE: Self = Self {
+        node: NodeId(1),
+        seed: 0,
+        cores: 1,
+        port: PortChoice::Raw,
+        fast_path: FastPathChoice::Off,
+    };
+}
+
 /// The plan, and the static routes that are not in its FIB.
 pub(crate) fn compile(
     (process, grouping): (Process, &Grouping),
-    authority: &Authority,
+    (authority, fetched): (&Authority, &Fetched),
     router: &Router,
     node: &Node,
 ) -> (Plan, Vec<Unresolved>) {
@@ -58,7 +70,8 @@ pub(crate) fn compile(
             FastPathChoice::Off => None,
         },
         interfaces: spoken(router, node, grouping),
-        policy: Arc::new(policy::compile(authority, router, node)),
+        disabled_devices: node.disabled_devices.clone(),
+        policy: Arc::new(policy::compile((authority, fetched), router, node)),
         fib: Arc::new(computed.fib),
         peers: Arc::new(peers::compile(authority, router, node)),
         limits: router.session_limits,

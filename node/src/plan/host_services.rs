@@ -20,11 +20,13 @@ pub(crate) struct HostServices {
 }
 
 #[derive(Clone)]
-struct Service {
-    kind: HostServiceType,
-    interface: Giid,
-    transports: Vec<Transport>,
-    access: Access,
+pub(crate) struct Service {
+    pub(crate) kind: HostServiceType,
+    pub(crate) interface: Giid,
+    pub(crate) transports: Vec<Transport>,
+    pub(crate) access: Access,
+    /// A disabled entry closes its ports, also to firewall rules.
+    pub(crate) is_enabled: bool,
 }
 
 impl HostServices {
@@ -46,6 +48,7 @@ impl HostServices {
                 all.mtu = all.mtu.min(interface.plan.mtu);
                 let service = Service {
                     kind: entry.kind,
+                    is_enabled: entry.is_enabled,
                     interface: network.giid,
                     transports: transports(entry, router.api.port),
                     access: Access::new(
@@ -98,12 +101,17 @@ impl HostServices {
             .on(flow.dst.ip)
             .filter(|it| candidate.is_local && it.covers(flow.protocol, port))
         {
-            if service.interface == candidate.interface.giid
-                && service.access.admits(candidate.tenant, flow.src.ip)
-            {
+            if service.interface != candidate.interface.giid {
+                if verdict == PuntVerdict::Ignore {
+                    verdict = PuntVerdict::Deny;
+                }
+            } else if service.access.admits(candidate.tenant, flow.src.ip) {
                 return PuntVerdict::AcceptClass(service.kind as u8);
+            } else if service.is_enabled {
+                verdict = PuntVerdict::Restricted(service.kind as u8);
+            } else if verdict == PuntVerdict::Ignore {
+                verdict = PuntVerdict::Deny;
             }
-            verdict = PuntVerdict::Deny;
             // Any service may admit a later fragment: Linux discards it unless the first one was admitted too.
             if port.is_some() {
                 break;
@@ -112,7 +120,8 @@ impl HostServices {
         verdict
     }
 
-    fn on(&self, address: IpAddr) -> impl Iterator<Item = &Service> {
+    /// The services on `address`. The first one that has a port decides about it.
+    pub(crate) fn on(&self, address: IpAddr) -> impl Iterator<Item = &Service> {
         self.by_address.get(&address).into_iter().flatten()
     }
 }
@@ -125,7 +134,7 @@ impl Service {
     }
 }
 
-fn transports(service: &HostService, web_port: u16) -> Vec<Transport> {
+pub(crate) fn transports(service: &HostService, web_port: u16) -> Vec<Transport> {
     let one = |protocol, port| Transport {
         protocol,
         ports: port..=port,

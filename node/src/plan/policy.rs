@@ -9,10 +9,15 @@ use config::valid::{
 use session::policy as to;
 use types::Protocol;
 
+use super::firewall::{Compiler, Fetched};
 use super::service_routes::Resolver;
 
 /// Everything that decides about first packets on `node`.
-pub(crate) fn compile(authority: &Authority, router: &Router, node: &Node) -> session::Policy {
+pub(crate) fn compile(
+    (authority, fetched): (&Authority, &Fetched),
+    router: &Router,
+    node: &Node,
+) -> session::Policy {
     let resolver = Resolver::new(authority, router, node);
     let services: Vec<_> = authority
         .services
@@ -31,6 +36,9 @@ pub(crate) fn compile(authority: &Authority, router: &Router, node: &Node) -> se
         default_timeouts: default_timeouts(&authority.session_types),
     })
     .with_nat(nat)
+    .with_firewall(
+        Compiler::new(&authority.firewall, router, fetched).rules(&authority.firewall.rules),
+    )
 }
 
 fn tenant(from: &Tenant, node: &Node) -> to::TenantInput {
@@ -82,7 +90,7 @@ fn service(from: &Service, resolver: &Resolver<'_>) -> to::ServiceInput {
     }
 }
 
-pub(super) fn access(from: &AccessPolicy) -> to::AccessRule {
+pub(crate) fn access(from: &AccessPolicy) -> to::AccessRule {
     to::AccessRule {
         tenant: from.source.tenant.clone(),
         prefix: from.source.prefix,
@@ -94,7 +102,7 @@ pub(super) fn access(from: &AccessPolicy) -> to::AccessRule {
 }
 
 /// One entry of the tree has a protocol with several ranges; one of the policy has one range.
-pub(super) fn transports(from: &Transport) -> Vec<to::Transport> {
+pub(crate) fn transports(from: &Transport) -> Vec<to::Transport> {
     let protocol = match from.protocol {
         TransportProtocol::Tcp => Protocol::TCP,
         TransportProtocol::Udp => Protocol::UDP,

@@ -40,7 +40,7 @@ fn first_node(valid: &Valid) -> (&Router, &Node) {
 
 fn policy_of(valid: &Valid) -> session::Policy {
     let (router, node) = first_node(valid);
-    policy::compile(valid.authority(), router, node)
+    policy::compile((valid.authority(), &firewall::Fetched::new()), router, node)
 }
 
 /// What becomes of a datagram that comes in by the WAN, which names no tenant.
@@ -58,7 +58,22 @@ fn decide<'a>(
         tenant: None,
     };
     let protocol = Protocol::UDP;
-    policy.classify(&ingress, &FlowKey { src, dst, protocol })
+    classify(policy, &ingress, &FlowKey { src, dst, protocol })
+}
+
+fn classify<'a>(
+    policy: &'a session::Policy,
+    ingress: &Ingress<'a>,
+    key: &FlowKey,
+) -> Result<session::Verdict<'a>, DropReason> {
+    let selection = policy.select(ingress, key);
+    let flow = session::policy::Flow {
+        ingress: ingress.interface,
+        egress: None,
+        tenant: selection.tenant,
+        key: *key,
+    };
+    Ok(policy.authorize(selection, (&flow, key.dst.port), None)?)
 }
 
 #[test]
@@ -271,16 +286,16 @@ fn an_ip_protocol_selects_a_service_and_a_session_type() {
             interface: Giid(2),
             tenant: None,
         };
-        policy
-            .classify(
-                &ingress,
-                &FlowKey {
-                    src,
-                    dst,
-                    protocol: Protocol(number),
-                },
-            )
-            .map(|it| it.timeouts.established_ms)
+        classify(
+            &policy,
+            &ingress,
+            &FlowKey {
+                src,
+                dst,
+                protocol: Protocol(number),
+            },
+        )
+        .map(|it| it.timeouts.established_ms)
     };
     assert_eq!(
         [50, 47].map(timeout),

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use types::Name;
 
 use super::input::{AccessRule, Scope};
+use super::ranges::RangeSet;
 use super::rule::Rule;
 use super::tenants::{covers, depth};
 
@@ -50,19 +51,55 @@ impl Access {
             .collect()
     }
 
+    /// The rules in order of precedence, without the default.
+    pub fn rules(&self) -> &[AccessRule] {
+        &self.rules
+    }
+
+    /// Whether the rule at `position` allows. The default follows the last rule.
+    pub fn allows(&self, position: usize) -> bool {
+        self.rules
+            .get(position)
+            .map_or(self.otherwise, |it| it.allow)
+    }
+
+    /// For each position, the sources of `tenant` that its rule decides.
+    pub fn partition(&self, tenant: Option<&Name>) -> Vec<RangeSet> {
+        let mut rest = RangeSet::all();
+        let mut parts = Vec::with_capacity(self.rules.len() + 1);
+        for rule in &self.rules {
+            let sources = rule.sources(tenant);
+            parts.push(rest.intersection(&sources));
+            if !sources.is_empty() {
+                rest = rest.difference(&sources);
+            }
+        }
+        parts.push(rest);
+        parts
+    }
+
     /// Whether the sender may use the service.
     pub fn admits(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
-        self.rules
-            .get(self.position(tenant, source))
-            .map_or(self.otherwise, |rule| rule.allow)
+        self.allows(self.position(tenant, source))
+    }
+}
+
+impl AccessRule {
+    /// The source addresses of `tenant` that it matches.
+    pub fn sources(&self, tenant: Option<&Name>) -> RangeSet {
+        match self.prefix {
+            _ if !self.fits_tenant(tenant) => RangeSet::default(),
+            Some(prefix) => RangeSet::of_prefixes([prefix]),
+            None => RangeSet::all(),
+        }
+    }
+
+    fn fits_tenant(&self, tenant: Option<&Name>) -> bool {
+        let wanted = self.tenant.as_ref();
+        wanted.is_none_or(|wanted| tenant.is_some_and(|it| covers(wanted, it)))
     }
 }
 
 fn fits(rule: &AccessRule, tenant: Option<&Name>, source: IpAddr) -> bool {
-    let tenant_fits = match (&rule.tenant, tenant) {
-        (None, _) => true,
-        (Some(_), None) => false,
-        (Some(wanted), Some(tenant)) => covers(wanted, tenant),
-    };
-    tenant_fits && rule.prefix.is_none_or(|net| net.contains(&source))
+    rule.fits_tenant(tenant) && rule.prefix.is_none_or(|net| net.contains(&source))
 }

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use ipnet::IpNet;
 use types::{Giid, Name, Protocol};
 
+use super::ranges::{RangeSet, protocol_keys, transport_key};
 use super::routes::RouteSet;
 
 /// Everything that decides about first packets.
@@ -75,6 +76,21 @@ impl Transport {
                 matches!(self.protocol, Protocol::ICMP | Protocol::ICMPV6)
             }
             other => self.protocol == other && self.ports.contains(&port),
+        }
+    }
+
+    /// Its transport keys.
+    pub fn keys(&self) -> RangeSet {
+        let key = |port: &u16| transport_key(self.protocol, *port);
+        match self.protocol {
+            Protocol::TCP | Protocol::UDP => {
+                (key(self.ports.start()), key(self.ports.end())).into()
+            }
+            Protocol::ICMP | Protocol::ICMPV6 => [Protocol::ICMP, Protocol::ICMPV6]
+                .into_iter()
+                .map(protocol_keys)
+                .collect(),
+            other => protocol_keys(other).into(),
         }
     }
 

@@ -128,9 +128,19 @@ impl NatRules {
         })
     }
 
+    /// All 1:1 mappings.
+    pub fn mappings(&self) -> impl Iterator<Item = &StaticMapping> {
+        self.by_remote.iter().map(|(_, mapping)| mapping)
+    }
+
+    /// The 1:1 mapping of a public address.
+    pub fn mapping_of(&self, address: IpAddr) -> Option<&StaticMapping> {
+        self.by_remote.get_lpm(&address.into()).map(|(_, it)| it)
+    }
+
     /// The inner interface and the local address behind a 1:1 public address.
     pub fn to_local(&self, address: IpAddr) -> Option<(Giid, IpAddr)> {
-        let (_, mapping) = self.by_remote.get_lpm(&address.into())?;
+        let mapping = self.mapping_of(address)?;
         Some((
             mapping.inner,
             with_host_bits(mapping.local, to_bits(address)),

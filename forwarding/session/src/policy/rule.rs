@@ -1,11 +1,11 @@
-//! Names the access rules of services, for hit counts and diagnostics.
+//! Names rules, for hit counts and diagnostics.
 
 use types::Name;
 use types::digest::mix;
 
 use super::input::AccessRule;
 
-/// An access rule of one service, or the default of its scope.
+/// A firewall rule, an access rule of one service, or the default of its scope.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Rule {
     /// A hash of the service name and `text`, so that a hit count outlives a commit.
@@ -16,17 +16,6 @@ pub struct Rule {
     pub allows: bool,
 }
 
-/// The parts of the policy that match a flow, whether it is allowed or not.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct PolicyMatch<'a> {
-    /// `None` is the global tenant.
-    pub tenant: Option<&'a Name>,
-    /// The service of the destination.
-    pub service: Option<&'a Name>,
-    /// The rule of that service which decides.
-    pub rule: Option<&'a Rule>,
-}
-
 impl Rule {
     pub(super) fn of_access(service: &Name, rule: &AccessRule) -> Self {
         let source = match (&rule.tenant, rule.prefix) {
@@ -35,16 +24,21 @@ impl Rule {
             (None, Some(prefix)) => prefix.to_string(),
             (None, None) => "any".to_owned(),
         };
-        Self::new(service, rule.allow, &source)
+        Self::of_source(service, rule.allow, &source)
     }
 
     pub(super) fn of_scope(service: &Name, is_public: bool) -> Self {
-        Self::new(service, is_public, "by default")
+        Self::of_source(service, is_public, "by default")
     }
 
-    fn new(service: &Name, allows: bool, source: &str) -> Self {
+    fn of_source(service: &Name, allows: bool, source: &str) -> Self {
         let text = format!("{} {source}", if allows { "allow" } else { "deny" });
-        let bytes = service.as_str().bytes().chain([0]).chain(text.bytes());
+        Self::new(service.as_str(), text, allows)
+    }
+
+    /// `context` distinguishes rules with the same text.
+    pub(super) fn new(context: &str, text: String, allows: bool) -> Self {
+        let bytes = context.bytes().chain([0]).chain(text.bytes());
         Self {
             id: bytes.fold(1, |hash, byte| mix(hash ^ u64::from(byte))),
             text: text.into(),

@@ -15,14 +15,32 @@ use super::access::Access;
 use super::input::{Route, ServiceInput, Transport, TransportEnforcement};
 use super::rule::Rule;
 
+/// A compiled service.
 #[derive(Clone, Debug)]
-pub(crate) struct Service {
-    pub(crate) name: Name,
-    access: Access,
-    pub(crate) rules: Vec<Rule>,
-    pub(crate) source_nat: bool,
-    pub(crate) route: Route,
-    pub(crate) enforcement: TransportEnforcement,
+pub struct Service {
+    /// Its name.
+    pub name: Name,
+    /// Its access policy.
+    pub access: Access,
+    /// The entries of `access` in order of precedence, with the default last.
+    pub rules: Vec<Rule>,
+    /// Whether its sessions may be translated.
+    pub source_nat: bool,
+    /// How its sessions leave.
+    pub route: Route,
+    /// What happens to TCP in mid-flow that belongs to no session.
+    pub enforcement: TransportEnforcement,
+}
+
+/// A service, with the prefix and transport by which it matches a destination.
+#[derive(Clone, Copy, Debug)]
+pub struct ServiceMatch<'a> {
+    /// The service.
+    pub service: &'a Service,
+    /// The length of the prefix.
+    pub prefix_len: u8,
+    /// `None` if the service takes all transports.
+    pub transport: Option<&'a Transport>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -57,11 +75,13 @@ impl FromIterator<Candidate> for Candidates {
 }
 
 impl Service {
-    pub(crate) fn rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&Rule> {
+    /// The entry of the access policy that decides about a sender.
+    pub fn rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&Rule> {
         self.rules.get(self.access.position(tenant, source))
     }
 
-    fn is_forward(&self) -> bool {
+    /// Whether it translates the destination.
+    pub fn is_forward(&self) -> bool {
         matches!(&self.route, Route::Hops(routes) if routes.has_target())
     }
 }
@@ -71,6 +91,7 @@ impl Service {
 struct Candidate {
     transport: Option<Transport>,
     service: usize,
+    prefix_len: u8,
 }
 
 impl Services {
@@ -107,9 +128,32 @@ impl Services {
         destination: IpAddr,
         protocol: Protocol,
         port: u16,
-    ) -> Option<&Service> {
-        self.entries
-            .get(self.candidate(destination, protocol, port)?.service)
+    ) -> Option<ServiceMatch<'_>> {
+        self.resolve(self.candidate(destination, protocol, port)?)
+    }
+
+    /// Every prefix that a service has.
+    pub(crate) fn prefixes(&self) -> impl Iterator<Item = IpNet> {
+        self.prefixes.iter().map(|(prefix, _)| prefix)
+    }
+
+    /// The services that cover `destination`, in order of precedence.
+    pub(crate) fn covering(&self, destination: IpAddr) -> Vec<ServiceMatch<'_>> {
+        let found = self.prefixes.get_lpm(&IpNet::from(destination));
+        let mut all: Vec<_> = found
+            .into_iter()
+            .flat_map(|(_, it)| it.others.iter().chain(it.single_ports.values()))
+            .collect();
+        all.sort_unstable_by_key(|(position, _)| *position);
+        all.iter().filter_map(|(_, it)| self.resolve(it)).collect()
+    }
+
+    fn resolve<'a>(&'a self, candidate: &'a Candidate) -> Option<ServiceMatch<'a>> {
+        Some(ServiceMatch {
+            service: self.entries.get(candidate.service)?,
+            prefix_len: candidate.prefix_len,
+            transport: candidate.transport.as_ref(),
+        })
     }
 
     /// The width of the port range, if the matching service is a port forward.
@@ -147,11 +191,13 @@ fn own_candidates(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Candidat
                 list.push(Candidate {
                     transport: None,
                     service,
+                    prefix_len: prefix.prefix_len(),
                 });
             }
             list.extend(input.transports.iter().map(|transport| Candidate {
                 transport: Some(transport.clone()),
                 service,
+                prefix_len: prefix.prefix_len(),
             }));
         }
     }

@@ -37,6 +37,10 @@ impl Tenants {
         Self { members }
     }
 
+    pub(crate) fn prefixes(&self) -> impl Iterator<Item = IpNet> {
+        self.members.iter().map(|(prefix, _)| prefix)
+    }
+
     /// The tenant whose members hold `source` most specifically, as seen on `interface`. A member that
     /// names the interface stands before one of the same prefix that does not.
     pub(crate) fn find(&self, interface: Giid, source: IpAddr) -> Option<&Name> {

@@ -368,11 +368,24 @@ fn classify<'a>(
         dst: Endpoint::new(destination, port),
         protocol,
     };
-    policy.classify(
-        &Ingress {
-            interface: LAN,
-            tenant: None,
-        },
-        &key,
-    )
+    let ingress = Ingress {
+        interface: LAN,
+        tenant: None,
+    };
+    decide(policy, &ingress, &key)
+}
+
+fn decide<'a>(
+    policy: &'a Policy,
+    ingress: &Ingress<'a>,
+    key: &FlowKey,
+) -> Result<Verdict<'a>, DropReason> {
+    let selection = policy.select(ingress, key);
+    let flow = Flow {
+        ingress: ingress.interface,
+        egress: None,
+        tenant: selection.tenant,
+        key: *key,
+    };
+    Ok(policy.authorize(selection, (&flow, key.dst.port), None)?)
 }

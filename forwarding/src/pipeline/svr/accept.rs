@@ -15,7 +15,7 @@ use super::send::numbers;
 use crate::model::plan::Interface;
 use crate::peers::Count;
 use crate::pipeline::classify::{Wiring, answers};
-use crate::pipeline::decision::ingress;
+use crate::pipeline::decision::{Delivery, ingress};
 use crate::pipeline::ingress::check_addresses;
 use crate::pipeline::session_lookup::segment;
 use crate::pipeline::{Packet, Pipeline};
@@ -223,8 +223,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             interface: interface.plan.giid,
             tenant: tenant.as_ref(),
         };
-        let verdict = self.admit(word, &from, &context)?;
-        let (forward, external) = env.peer_egress(&verdict, &context, None)?;
+        let (verdict, delivery) = self.admit(word, &from, &context)?;
+        let (forward, external) = env.peer_egress(&delivery, &context)?;
         if env.topology.is_broadcast(forward.neighbor) {
             return Err(DropReason::NoRoute);
         }
@@ -232,6 +232,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self
                 .let_wait(packet, &word.key, verdict.tenant)
                 .map(|()| None);
+        }
+        if !word.vouches() {
+            env.check_rate(from.interface, &context, &verdict)?;
         }
         self.check_limits(&context)?;
         let source = self.source_of(word, &context, external)?;
@@ -271,7 +274,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         first: Option<session::Segment>,
         (verdict, forward): (&Verdict<'_>, Hop),
     ) -> Result<(), DropReason> {
-        let group = Some(self.env.group_of(forward));
+        let group = Some(self.env.decider().group_of(forward));
         let checked = self.check_mid_flow(interface, (packet, &word.key), first, (verdict, group));
         if checked == Err(DropReason::MidFlowTcp)
             && matches!(verdict.enforcement, TransportEnforcement::Reset)
@@ -292,7 +295,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let reverse = env.route(context.src.ip, &context, is_ours);
         let home = reverse.and_then(|hop| env.topology.by_giid(hop.interface));
         let (reverse, home) = reverse.zip(home).ok_or(DropReason::NoRoute)?;
-        let verdict = self.admit(word, &ingress(home), &context)?;
+        let (verdict, _) = self.admit(word, &ingress(home), &context)?;
         // Else a peer would open connections into the site by calling them ours.
         if !matches!(verdict.route, Route::Peers(it) if it.allows(&word.path.plan)) {
             return Err(DropReason::AccessDenied);
@@ -317,7 +320,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         word: &VerifiedMetadata<'_>,
         from: &Ingress<'v>,
         context: &FlowKey,
-    ) -> Result<Verdict<'v>, DropReason>
+    ) -> Result<(Verdict<'v>, Delivery<'v>), DropReason>
     where
         Self: 'v,
     {
@@ -326,18 +329,27 @@ impl<O: Outbox> Pipeline<'_, O> {
         if topology.own(context.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
-        let verdict = topology
-            .plan
-            .policy
-            .classify(from, context)
-            .inspect_err(|reason| self.env.log_drop(from, context, *reason))?;
+        let env = self.env;
+        let (verdict, delivery) = env
+            .decider()
+            .decide_peered(from, context, None)
+            .map_err(|it| env.refuse(from, context, it))
+            .inspect_err(|reason| env.log_drop(from, context, *reason))
+            // The packet's own addresses are waypoints, which must get no reply.
+            .map_err(|it| {
+                if it == DropReason::FirewallRejected {
+                    DropReason::FirewallDropped
+                } else {
+                    it
+                }
+            })?;
         let is_meant = word.attributes.service == Some(verdict.service.as_str());
         if is_meant && self.encrypts(verdict.service) != word.attributes.encrypted {
             return Err(DropReason::EncryptionMismatch);
         }
         let is_beyond = topology.own(context.dst.ip).is_none();
         (is_meant && is_beyond)
-            .then_some(verdict)
+            .then_some((verdict, delivery))
             .ok_or(DropReason::NoService)
     }
 

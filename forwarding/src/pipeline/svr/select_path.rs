@@ -12,7 +12,7 @@ use wire::svr::Numbers;
 use crate::model::plan::Interface;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::classify::Wiring;
-use crate::pipeline::decision::ingress;
+use crate::pipeline::decision::{CurrentPath, Delivery, ingress};
 use crate::pipeline::revalidate::hidden_by;
 use crate::pipeline::{Pipeline, Revalidated};
 use crate::state::local::share;
@@ -27,7 +27,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         preference: &Preference,
         encrypted: bool,
     ) -> Result<Wiring, DropReason> {
-        let reverse = self.env.reverse_hop(interface, key)?;
+        let reverse = self.env.decider().reverse_hop(interface, key)?;
         let is_able = |it: &KnownPath| !encrypted || it.state.may_encrypt();
         let Some(path) = self.best_path(preference, key, |it| is_able(it) && self.has_room(it))
         else {
@@ -73,20 +73,20 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// Classifies a session again. Returns `None` if it is denied, or if its encryption would change.
-    fn verdict_of<'v>(&self, session: &Session, from: &Ingress<'v>) -> Option<Verdict<'v>>
+    fn verdict_of<'v>(
+        &self,
+        session: &Session,
+        from: &Ingress<'v>,
+        current: Option<CurrentPath>,
+    ) -> Option<(Verdict<'v>, Delivery<'v>)>
     where
         'a: 'v,
     {
-        let env = self.env;
-        let verdict = env
-            .topology
-            .plan
-            .policy
-            .classify(from, &session.context())
-            .ok()?;
+        let (env, context) = (self.env, session.context());
+        let (verdict, delivery) = env.decider().decide_peered(from, &context, current).ok()?;
         let encrypts = self.encrypts(verdict.service);
         (encrypts == session.is_encrypted() && (!encrypts || verdict.service == session.service()))
-            .then_some(verdict)
+            .then_some((verdict, delivery))
     }
 
     fn as_initiator(&mut self, slot: Slot) -> Option<Revalidated> {
@@ -96,12 +96,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let home = env
             .topology
             .by_giid(session.arrives_at(Direction::Forward))?;
-        let verdict = self.verdict_of(session, &ingress(home))?;
+        let (verdict, _) = self.verdict_of(session, &ingress(home), None)?;
         let Route::Peers(preference) = verdict.route else {
             return None;
         };
         let reverse = self
             .env
+            .decider()
             .reverse_hop(home, &context)
             .unwrap_or(now.reverse.closed());
         let present = self.path_of(slot);
@@ -150,8 +151,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             interface: session.arrives_at(Direction::Forward),
             tenant: session.tenant(),
         };
-        let verdict = self.verdict_of(session, &from)?;
-        let forward = match self.env.peer_egress(&verdict, &context, Some(session)) {
+        let (_, delivery) = self.verdict_of(session, &from, Some(CurrentPath::of(session)))?;
+        let forward = match self.env.peer_egress(&delivery, &context) {
             Ok((hop, external)) if external == hidden_by(session) => hop,
             Err(DropReason::NoRoute) => now.forward.closed(),
             Ok(_) | Err(_) => return None,

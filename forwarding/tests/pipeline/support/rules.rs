@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use forwarding::Plan;
 use session::policy::{
-    InterfaceRules, NatRules, NextHop, Policy, PolicyInput, Route, RouteSet, Scope, ServiceInput,
-    ServiceRoute, Transport, TransportEnforcement,
+    Firewall, FirewallRule, InterfaceRules, NatRules, NextHop, Policy, PolicyInput, Route,
+    RouteSet, Scope, ServiceInput, ServiceRoute, Transport, TransportEnforcement,
 };
 use types::{Giid, Protocol};
 
@@ -103,6 +103,16 @@ impl Bench {
         self.reconfigure(Plan {
             policy: Arc::new(policy),
             ..self.topology.plan.clone()
+        });
+    }
+
+    /// Replaces the firewall rules.
+    pub(crate) fn commit_firewall(&mut self, rules: Vec<FirewallRule>) {
+        let plan = self.topology.plan.clone();
+        let policy = Policy::clone(&plan.policy).with_firewall(Firewall::new(rules));
+        self.reconfigure(Plan {
+            policy: Arc::new(policy),
+            ..plan
         });
     }
 

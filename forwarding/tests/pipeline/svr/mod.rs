@@ -3,6 +3,7 @@
 mod attacks;
 mod duplication;
 mod encryption;
+mod firewall;
 mod metadata;
 mod paths;
 mod recovery;

@@ -1,0 +1,204 @@
+//! The ordered firewall rules. The first match decides.
+
+use std::sync::Arc;
+
+use types::DropReason;
+
+use super::flow_match::{Flow, FlowMatch};
+use super::ranges::protocol_keys;
+use super::rate_limit::RateLimit;
+use super::rule::Rule;
+use super::rule_index::RuleIndex;
+
+/// What a rule does with a flow.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Action {
+    /// Admits it, whatever the access policy says.
+    Allow,
+    /// Discards it silently.
+    Drop,
+    /// Discards it, and tells the sender.
+    Reject,
+}
+
+/// One compiled rule.
+#[derive(Clone, Debug)]
+pub struct FirewallRule {
+    /// Its number in the configuration.
+    pub number: u32,
+    /// Its name in diagnostics, and the key of its hit count.
+    pub label: Rule,
+    /// The flows that it decides.
+    pub conditions: FlowMatch,
+    /// What happens to them.
+    pub action: Action,
+    /// Whether each decision is logged.
+    pub log: bool,
+    /// The limit on the sessions that it opens.
+    pub limit: Option<Arc<RateLimit>>,
+}
+
+/// The rules in order of evaluation.
+#[derive(Clone, Debug, Default)]
+pub struct Firewall {
+    rules: Vec<FirewallRule>,
+    index: RuleIndex,
+}
+
+impl Action {
+    /// The keyword of the configuration.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Drop => "drop",
+            Self::Reject => "reject",
+        }
+    }
+
+    /// The reason for which it drops a packet; `None` if it allows.
+    pub const fn refusal(self) -> Option<DropReason> {
+        match self {
+            Self::Allow => None,
+            Self::Drop => Some(DropReason::FirewallDropped),
+            Self::Reject => Some(DropReason::FirewallRejected),
+        }
+    }
+}
+
+impl FirewallRule {
+    /// A rule without logging or a limit. Its hit count outlives a commit that keeps its number, action and `definition`.
+    pub fn new(number: u32, action: Action, conditions: FlowMatch, definition: &str) -> Self {
+        let text = format!("firewall rule {number} {}", action.as_str());
+        Self {
+            number,
+            label: Rule::new(definition, text, action == Action::Allow),
+            conditions,
+            action,
+            log: false,
+            limit: None,
+        }
+    }
+}
+
+impl Firewall {
+    /// Indexes `rules`, which are in order of evaluation.
+    pub fn new(rules: Vec<FirewallRule>) -> Self {
+        let index = RuleIndex::new(rules.iter().map(|it| &it.conditions));
+        Self { rules, index }
+    }
+
+    /// The rules in order of evaluation.
+    pub fn rules(&self) -> &[FirewallRule] {
+        &self.rules
+    }
+
+    /// The rule that decides `flow`.
+    #[inline]
+    pub fn first_match(&self, flow: &Flow<'_>) -> Option<&FirewallRule> {
+        let check = |position: usize| {
+            self.rules
+                .get(position)
+                .filter(|it| it.conditions.matches(flow))
+        };
+        self.index.find(flow, check)
+    }
+
+    /// Whether a rule allows `flow` with some pair of ports. A later fragment has none.
+    pub fn may_allow(&self, flow: &Flow<'_>) -> bool {
+        let protocol = protocol_keys(flow.key.protocol);
+        self.rules.iter().any(|rule| {
+            let transports = &rule.conditions.transport.include;
+            rule.action == Action::Allow
+                && (transports.is_empty()
+                    || transports.iter().any(|it| it.intersects_range(protocol)))
+                && rule.conditions.matches_hosts(flow)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use types::digest::mix;
+    use types::{Endpoint, FlowKey, Giid, Protocol};
+
+    use super::*;
+    use crate::policy::{Condition, RangeSet, address_key, transport_key};
+
+    struct Random(u64);
+
+    impl Random {
+        fn below(&mut self, limit: u16) -> u16 {
+            self.0 = mix(self.0.wrapping_add(1));
+            u16::try_from(self.0 % u64::from(limit)).unwrap()
+        }
+
+        /// No, few or many ranges above `base`, and sometimes an exclusion.
+        fn condition(&mut self, base: u128) -> Condition {
+            let mut sets = |counts: &[u16]| {
+                let count = counts[usize::from(self.below(u16::try_from(counts.len()).unwrap()))];
+                let ranges = (0..count).map(|_| {
+                    let first = base + u128::from(self.below(1_000));
+                    (first, first + u128::from(self.below(3) * self.below(20)))
+                });
+                let set: RangeSet = ranges.collect();
+                Vec::from_iter((count > 0).then(|| Arc::new(set)))
+            };
+            Condition {
+                include: sets(&[0, 1, 1, 1, 1, 3, 30, 200]),
+                exclude: sets(&[0, 0, 20]),
+            }
+        }
+    }
+
+    #[test]
+    fn the_index_finds_the_same_rule_as_a_scan() {
+        let base = Ipv4Addr::new(198, 18, 0, 0);
+        for (seed, count) in [(1, 1), (2, 64), (3, 65), (4, 4_000)] {
+            let mut random = Random(seed);
+            let rule = |number| {
+                let conditions = FlowMatch {
+                    source: random.condition(address_key(base.into())),
+                    destination: random.condition(address_key(base.into())),
+                    transport: Condition::within(RangeSet::from({
+                        let key = transport_key(Protocol::TCP, random.below(30));
+                        (key, key + 1)
+                    })),
+                    ..FlowMatch::default()
+                };
+                FirewallRule::new(number, Action::Drop, conditions, "")
+            };
+            let firewall = Firewall::new((0..count).map(rule).collect());
+            let mut last = 0;
+            for _ in 0..1_000 {
+                let mut endpoint = || {
+                    let ip = Ipv4Addr::from_bits(base.to_bits() + u32::from(random.below(1_000)));
+                    Endpoint::new(ip.into(), random.below(30))
+                };
+                let flow = Flow {
+                    ingress: Giid(1),
+                    egress: None,
+                    tenant: None,
+                    key: FlowKey {
+                        src: endpoint(),
+                        dst: endpoint(),
+                        protocol: Protocol::TCP,
+                    },
+                };
+                let scanned = firewall
+                    .rules()
+                    .iter()
+                    .find(|it| it.conditions.matches(&flow));
+                let scanned = scanned.map(|it| it.number);
+                assert_eq!(
+                    firewall.first_match(&flow).map(|it| it.number),
+                    scanned,
+                    "{seed}"
+                );
+                last = last.max(scanned.unwrap_or(0));
+            }
+            assert!(count < 4_000 || last > 3_500, "late rules must match too");
+        }
+    }
+}

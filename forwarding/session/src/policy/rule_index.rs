@@ -1,0 +1,146 @@
+//! Finds the rules that may match a flow, without a scan of the whole list.
+//!
+//! For each indexed field, a binary search gives a bit vector of the rules that accept the value. The candidates are the
+//! intersection of these vectors. Exclusions and large sets are not indexed, so the caller checks each candidate.
+
+use super::flow_match::{Condition, Flow, FlowMatch, interface_key};
+use super::ranges::{RangeSet, address_key, transport_key};
+
+const FIELDS: usize = 4;
+const WORD_BITS: usize = u64::BITS as usize;
+
+/// A condition with more ranges is treated as matching everything.
+const MAX_RANGES: usize = 64;
+
+/// The size of one field's vectors grows with the square of the rules, so a new block starts at 8 MiB.
+const MAX_WORDS: usize = 1 << 20;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct RuleIndex {
+    blocks: Vec<Block>,
+}
+
+/// The index of consecutive rules.
+#[derive(Clone, Debug)]
+struct Block {
+    first_rule: usize,
+    words: usize,
+    fields: [Field; FIELDS],
+}
+
+#[derive(Clone, Debug)]
+struct Field {
+    /// The first value of each interval; it starts with 0.
+    starts: Vec<u128>,
+    /// One bit vector for each interval.
+    vectors: Vec<u64>,
+}
+
+impl RuleIndex {
+    pub(super) fn new<'a>(rules: impl Iterator<Item = &'a FlowMatch>) -> Self {
+        let (mut blocks, mut pending) = (Vec::new(), Vec::new());
+        let (mut first_rule, mut ranges) = (0, 0);
+        for rule in rules {
+            let sets = [
+                &rule.ingress,
+                &rule.source,
+                &rule.destination,
+                &rule.transport,
+            ]
+            .map(indexed);
+            ranges += sets.iter().map(|it| it.ranges().len()).max().unwrap_or(0);
+            pending.push(sets);
+            if 2 * ranges * pending.len().div_ceil(WORD_BITS) >= MAX_WORDS {
+                blocks.push(Block::new(first_rule, &pending));
+                first_rule += pending.len();
+                (pending, ranges) = (Vec::new(), 0);
+            }
+        }
+        if !pending.is_empty() {
+            blocks.push(Block::new(first_rule, &pending));
+        }
+        Self { blocks }
+    }
+
+    /// Calls `check` with the position of each candidate in ascending order, until it returns a value.
+    pub(super) fn find<T>(&self, flow: &Flow<'_>, check: impl Fn(usize) -> Option<T>) -> Option<T> {
+        self.blocks.iter().find_map(|it| it.find(flow, &check))
+    }
+}
+
+/// A superset of the values that meet `condition`.
+fn indexed(condition: &Condition) -> RangeSet {
+    let ranges = || condition.include.iter().flat_map(|it| it.ranges());
+    if condition.include.is_empty() || ranges().nth(MAX_RANGES).is_some() {
+        RangeSet::all()
+    } else {
+        ranges().copied().collect()
+    }
+}
+
+impl Block {
+    fn new(first_rule: usize, rules: &[[RangeSet; FIELDS]]) -> Self {
+        let words = rules.len().div_ceil(WORD_BITS);
+        let field = |index| Field::new(rules.iter().filter_map(|it| it.get(index)), words);
+        Self {
+            first_rule,
+            words,
+            fields: std::array::from_fn(field),
+        }
+    }
+
+    fn find<T>(&self, flow: &Flow<'_>, check: &impl Fn(usize) -> Option<T>) -> Option<T> {
+        let ([ingress, source, destination, transport], key) = (&self.fields, &flow.key);
+        let vectors = ingress
+            .vector(interface_key(Some(flow.ingress)), self.words)
+            .zip(source.vector(address_key(key.src.ip), self.words))
+            .zip(destination.vector(address_key(key.dst.ip), self.words))
+            .zip(transport.vector(transport_key(key.protocol, key.dst.port), self.words));
+        for (word, (((ingress, source), destination), transport)) in vectors.enumerate() {
+            let mut bits = ingress & source & destination & transport;
+            while bits != 0 {
+                let position = self.first_rule + word * WORD_BITS + bits.trailing_zeros() as usize;
+                if let Some(found) = check(position) {
+                    return Some(found);
+                }
+                bits &= bits - 1;
+            }
+        }
+        None
+    }
+}
+
+impl Field {
+    fn new<'a>(sets: impl Iterator<Item = &'a RangeSet>, words: usize) -> Self {
+        // The values at which a rule starts or stops matching.
+        let mut changes = Vec::new();
+        for (rule, set) in sets.enumerate() {
+            for (first, last) in set.ranges() {
+                changes.push((*first, rule));
+                changes.extend(last.checked_add(1).map(|it| (it, rule)));
+            }
+        }
+        changes.sort_unstable();
+        let (mut starts, mut vectors) = (vec![0], vec![0; words]);
+        for (value, rule) in changes {
+            if starts.last() != Some(&value) {
+                starts.push(value);
+                vectors.extend_from_within(vectors.len() - words..);
+            }
+            let index = vectors.len() - words + rule / WORD_BITS;
+            if let Some(word) = vectors.get_mut(index) {
+                *word ^= 1 << (rule % WORD_BITS);
+            }
+        }
+        vectors.shrink_to_fit();
+        Self { starts, vectors }
+    }
+
+    fn vector(&self, value: u128, words: usize) -> std::slice::Iter<'_, u64> {
+        let end = self.starts.partition_point(|it| *it <= value) * words;
+        self.vectors
+            .get(end - words..end)
+            .unwrap_or_default()
+            .iter()
+    }
+}

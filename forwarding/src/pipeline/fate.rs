@@ -1,0 +1,180 @@
+//! Decides what a change of policy, routes or next-hop state means for an existing session.
+//!
+//! - *Policy refuses it*: it ends.
+//! - *It has no route*: its packets are dropped, and it waits for one.
+//! - *Another next hop with the same source address*: it moves.
+//! - *Another source NAT address*: the remote host would not recognize it, so it stays while its next hop is live and its
+//!   service and the rules still permit that hop. Then it ends: the next UDP packet opens a new session, and TCP is reset.
+//! - *Its destination or source NAT address is no longer in use*: it ends in the same way.
+
+use std::net::IpAddr;
+
+use session::Route;
+use session::policy::Egress;
+use session::table::{Hops, Session};
+use types::{Direction, FlowKey, Giid, SessionRecord};
+
+use super::decision::{CurrentPath, Decider, ingress};
+use crate::model::plan::Interface;
+
+/// The result of revalidating a session.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Revalidated {
+    /// Nothing changes.
+    Stays,
+    /// It continues with other next hops.
+    Moves(Hops),
+    /// It has been given other waypoints.
+    Rewired,
+    /// It cannot continue with its translation, and the initiator is told to reconnect.
+    Aborted,
+    /// Policy no longer allows it.
+    Ends,
+}
+
+/// A session that involves no peer.
+pub(crate) struct Established {
+    ingress: Giid,
+    forward: FlowKey,
+    reverse: FlowKey,
+    hops: Hops,
+}
+
+impl From<&Session> for Established {
+    fn from(session: &Session) -> Self {
+        Self {
+            ingress: session.arrives_at(Direction::Forward),
+            forward: session.key(Direction::Forward),
+            reverse: session.key(Direction::Reverse),
+            hops: session.hops(),
+        }
+    }
+}
+
+impl From<&SessionRecord> for Established {
+    fn from(record: &SessionRecord) -> Self {
+        Self {
+            ingress: record.ingress,
+            forward: record.forward,
+            reverse: record.reverse,
+            hops: Hops {
+                forward: record.forward_hop,
+                reverse: record.reverse_hop,
+            },
+        }
+    }
+}
+
+impl Established {
+    const fn path(&self) -> CurrentPath {
+        CurrentPath {
+            hop: self.hops.forward,
+            destination: self.reverse.src,
+        }
+    }
+
+    /// Its source NAT address.
+    fn external(&self) -> Option<IpAddr> {
+        Some(self.reverse.dst.ip).filter(|it| *it != self.forward.src.ip)
+    }
+}
+
+impl<'a> Decider<'a> {
+    pub(crate) fn fate(self, session: &Established) -> Revalidated {
+        let Some(interface) = self.topology.by_giid(session.ingress) else {
+            return Revalidated::Ends;
+        };
+        let (key, now, destination) = (session.forward, session.hops, session.reverse.src);
+        let Ok(decision) = self.decide_for(interface, &key, Some(session.path())) else {
+            return Revalidated::Ends;
+        };
+        let hops = match decision.path.ok() {
+            // A new port forward leaves hairpinned sessions to its address alone.
+            Some(path)
+                if path.destination != destination
+                    && destination == key.dst
+                    && self.topology.own(destination.ip).is_some() =>
+            {
+                now
+            }
+            Some(path) if path.destination != destination => return Revalidated::Aborted,
+            Some(path) if path.external == session.external() => path.hops,
+            None if destination != key.dst && decision.group.is_some()
+                || !self.has_address(session) =>
+            {
+                return Revalidated::Ends;
+            }
+            Some(_)
+                if now.forward.is_closed()
+                    || !self.has_address(session)
+                    || !self.may_keep_hop(interface, session) =>
+            {
+                return Revalidated::Aborted;
+            }
+            Some(path) if path.is_live && self.has_failed(&decision.verdict, now.forward) => {
+                return Revalidated::Aborted;
+            }
+            Some(path) => Hops {
+                forward: now.forward,
+                ..path.hops
+            },
+            None => Hops {
+                forward: now.forward.closed(),
+                reverse: now.reverse.closed(),
+            },
+        };
+        if hops == now {
+            Revalidated::Stays
+        } else {
+            Revalidated::Moves(hops)
+        }
+    }
+
+    /// Whether the service that now matches could use the session's egress interface, and policy allows that.
+    fn may_keep_hop(self, interface: &'a Interface, session: &Established) -> bool {
+        let (key, CurrentPath { hop, destination }) = (&session.forward, session.path());
+        let best = self.delivery(&ingress(interface), key, None);
+        let Some(egress) = best.egress else {
+            return false;
+        };
+        let is_offered = egress.hop.interface == hop.interface
+            || match best.service().map(|it| &it.route) {
+                Some(Route::Hops(_)) => self
+                    .egresses(best.selection, &self.classified(key))
+                    .iter()
+                    .any(|it| it.hop.interface == hop.interface),
+                // The FIB holds only the best route, so any uplink counts as a path of an Internet service.
+                Some(Route::Learned | Route::Peers(_)) | None => {
+                    let is_remote = egress.hop.neighbor != destination.ip;
+                    is_remote
+                        && self.is_uplink(hop.interface)
+                        && self.is_uplink(egress.hop.interface)
+                }
+            };
+        let kept = Egress {
+            hop,
+            destination,
+            ..egress
+        };
+        let delivery = self.delivery_by(best.selection, key, Some(kept));
+        is_offered
+            && self
+                .authorize(session.ingress, key, &delivery, None)
+                .is_ok()
+    }
+
+    /// Whether the egress interface of `session` still exists and has its source NAT address.
+    fn has_address(self, session: &Established) -> bool {
+        let (giid, rules) = (session.hops.forward.interface, self.policy().nat());
+        self.topology.by_giid(giid).is_some_and(|egress| {
+            session.external().is_none_or(|external| {
+                egress.plan.source_nat && egress.plan.addresses.iter().any(|it| it.ip == external)
+                    || rules
+                        .pool_entries(giid)
+                        .any(|it| it.prefix.contains(&external))
+                    || rules.to_remote(session.ingress, giid, session.forward.src.ip)
+                        == Some(external)
+            })
+        })
+    }
+}

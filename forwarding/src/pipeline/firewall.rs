@@ -1,0 +1,151 @@
+//! Carries out what a firewall rule adds to a decision: its rate limit, its log entry and the reply of `reject`.
+
+use session::policy::{FirewallRule, Refusal};
+use session::{Ingress, Verdict};
+use types::{Coverage, DropReason, FlowKey, Giid, Name};
+use wire::icmp::Cause;
+use wire::{Payload, build};
+
+use super::decision::ingress;
+use super::punt::flow_of;
+use super::{Packet, Pipeline};
+use crate::model::plan::Interface;
+use crate::state::env::Env;
+use crate::state::outbox::Outbox;
+use crate::stats::rule_log::RuleEvent;
+
+/// The ingress interface and the tenant of a flow.
+type Sender<'a> = (Giid, Option<&'a Name>);
+
+impl Env {
+    /// Counts and logs a refusal by a firewall rule, and returns the reason of any refusal.
+    pub(super) fn refuse(
+        &self,
+        from: &Ingress<'_>,
+        key: &FlowKey,
+        refusal: Refusal<'_>,
+    ) -> DropReason {
+        if let Some(rule) = refusal.rule {
+            let tenant = self.topology.plan.policy.tenant(from, key.src.ip);
+            self.record_rule((from.interface, tenant), key, rule, Some(refusal.reason));
+        }
+        refusal.reason
+    }
+
+    /// Charges a new session to the rate limit of the rule that allows it.
+    pub(super) fn check_rate(
+        &self,
+        ingress: Giid,
+        key: &FlowKey,
+        verdict: &Verdict<'_>,
+    ) -> Result<(), DropReason> {
+        let charge = |rule| self.charge((ingress, verdict.tenant), key, rule);
+        verdict.firewall_rule.map_or(Ok(()), charge)
+    }
+
+    fn charge(
+        &self,
+        sender: Sender<'_>,
+        key: &FlowKey,
+        rule: &FirewallRule,
+    ) -> Result<(), DropReason> {
+        let (limit, seed) = (rule.limit.as_ref(), self.topology.plan.seed);
+        if limit.is_none_or(|it| it.admits(key.src.ip, seed, self.now)) {
+            return Ok(());
+        }
+        self.record_rule(sender, key, rule, Some(DropReason::FirewallRateLimited));
+        Err(DropReason::FirewallRateLimited)
+    }
+
+    /// Applies the rules to a request for the router itself. Without a matching rule, the result is `default`.
+    ///
+    /// Such traffic has no sessions, so each TCP SYN and each other datagram counts as a new one.
+    pub(super) fn check_local_rules(
+        &self,
+        interface: &Interface,
+        packet: &Packet<'_>,
+        default: Result<(), DropReason>,
+    ) -> Result<(), DropReason> {
+        let (decider, key, from) = (self.decider(), flow_of(&packet.ip), ingress(interface));
+        if packet.ip.is_later_fragment() {
+            // It has no ports. Linux discards it unless the first fragment was admitted.
+            let flow = decider.local_flow(interface, &key);
+            return default.or_else(|it| {
+                decider
+                    .policy()
+                    .firewall()
+                    .may_allow(&flow)
+                    .then_some(())
+                    .ok_or(it)
+            });
+        }
+        let rule = decider.decide_local(interface, &key, default);
+        let rule = rule.map_err(|it| self.refuse(&from, &key, it))?;
+        let is_first = if let Payload::Tcp { flags, .. } = packet.ip.payload {
+            flags.syn()
+        } else {
+            !matches!(packet.ip.payload, Payload::IcmpError(_))
+        };
+        if let Some(rule) = rule.filter(|_| is_first) {
+            let sender = (from.interface, decider.policy().tenant(&from, key.src.ip));
+            self.charge(sender, &key, rule)?;
+            self.record_rule(sender, &key, rule, None);
+        }
+        Ok(())
+    }
+
+    /// Counts one decision of `rule`, and logs it if the rule says so.
+    pub(super) fn record_rule(
+        &self,
+        (ingress, tenant): Sender<'_>,
+        key: &FlowKey,
+        rule: &FirewallRule,
+        refusal: Option<DropReason>,
+    ) {
+        let mut log = self.counters.flow_log.lock();
+        if refusal == Some(DropReason::FirewallRateLimited) {
+            log.hits.count_limited(tenant, &rule.label);
+        } else {
+            log.hits.count(tenant, Some(&rule.label));
+        }
+        if rule.log {
+            log.rules.push(rule.number, || RuleEvent {
+                unix_ms: self.unix_ms,
+                rule: rule.number,
+                refusal,
+                ingress,
+                tenant: tenant.cloned(),
+                key: *key,
+            });
+        }
+    }
+}
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Answers a packet that a `reject` rule refused: TCP with a reset, the rest with "administratively prohibited".
+    pub(super) fn reject(&mut self, interface: &Interface, packet: &Packet<'_>) {
+        let env = self.env;
+        // Without a route back, the source is probably spoofed.
+        let back = env.decider().reply_hop(interface, &flow_of(&packet.ip));
+        if back.is_err() || env.topology.is_broadcast(packet.ip.src) {
+            return;
+        }
+        let Payload::Tcp { flags, .. } = packet.ip.payload else {
+            return self.send_icmp_error(packet, Cause::Prohibited);
+        };
+        // After a takeover, the segment may be a reply of a session that has not arrived yet (invariant 7).
+        let is_settled = |group| {
+            !env.parts[group].has_role() || env.shared.coverage(group) == Coverage::Complete
+        };
+        let mut groups = env.topology.interfaces.iter().map(|it| it.plan.group);
+        let is_opening = flags.syn() && !flags.ack();
+        if !is_opening && !groups.all(is_settled) {
+            return;
+        }
+        if !self.state.limiter.allows(env.now) {
+            env.counters.drops.count(DropReason::IcmpRateLimited);
+        } else if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
+            self.send_own(interface);
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Compiles firewall rules, assertions and their sets for one node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use config::schema::firewall::MAX_SET_DEPTH;
+use config::valid::{
+    Addresses, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol, Node, Ports,
+    RateScope, Router, RuleAction, Term,
+};
+use session::policy::{
+    self as to, Condition, FlowMatch, Range, RangeSet, RateLimit, address_key, address_ranges,
+    interface_key, prefix_ranges, protocol_keys, transport_key,
+};
+use types::{Name, Protocol};
+
+use super::redundancy::Grouping;
+
+/// The addresses that the host names and the URL of each address-set have given.
+pub(crate) type Fetched = BTreeMap<Name, Arc<RangeSet>>;
+
+/// The ICMP and ICMPv6 types of the only messages that open a session.
+const ECHO_REQUEST: (u8, u8) = (8, 128);
+
+/// Resolves the names in conditions.
+pub(crate) struct Compiler<'a> {
+    router: &'a Router,
+    /// The addresses of both nodes.
+    own: Arc<RangeSet>,
+    /// The configured members of each set, and then each fetched part. These stay separate, so that a large list is not copied.
+    address_sets: BTreeMap<&'a Name, Vec<Arc<RangeSet>>>,
+    port_sets: BTreeMap<&'a Name, Arc<RangeSet>>,
+}
+
+impl<'a> Compiler<'a> {
+    pub(crate) fn new(firewall: &'a Firewall, router: &'a Router, fetched: &Fetched) -> Self {
+        let mut compiler = Self {
+            router,
+            own: Arc::new(own_addresses(router)),
+            address_sets: BTreeMap::new(),
+            port_sets: BTreeMap::new(),
+        };
+        // Each round compiles the sets whose member sets are compiled.
+        for _ in 0..MAX_SET_DEPTH {
+            for set in &firewall.address_sets {
+                let is_known = |name| compiler.address_sets.contains_key(name);
+                let waits =
+                    |it: &'a Addresses| matches!(it, Addresses::Set(name) if !is_known(name));
+                if !is_known(&set.name) && !set.addresses.iter().any(waits) {
+                    let own = fetched.get(&set.name).filter(|_| set.is_fetched());
+                    let parts = compiler.flatten(&set.addresses, own);
+                    compiler.address_sets.insert(&set.name, parts);
+                }
+            }
+            for set in &firewall.port_sets {
+                let is_known = |name| compiler.port_sets.contains_key(name);
+                let waits = |it: &'a Ports| matches!(it, Ports::Set(name) if !is_known(name));
+                if !is_known(&set.name) && !set.ports.iter().any(waits) {
+                    let members = set.ports.iter().flat_map(|it| compiler.ports(it));
+                    let members = Arc::new(union(members));
+                    compiler.port_sets.insert(&set.name, members);
+                }
+            }
+        }
+        compiler
+    }
+
+    pub(crate) fn rules(&self, rules: &[FirewallRule]) -> to::Firewall {
+        to::Firewall::new(rules.iter().map(|it| self.rule(it)).collect())
+    }
+
+    fn rule(&self, from: &FirewallRule) -> to::FirewallRule {
+        let action = match from.action {
+            RuleAction::Allow => to::Action::Allow,
+            RuleAction::Drop => to::Action::Drop,
+            RuleAction::Reject => to::Action::Reject,
+        };
+        let limit = from.rate_limit.map(match from.rate_limit_per {
+            RateScope::Rule => RateLimit::shared,
+            RateScope::Source => RateLimit::per_source,
+        });
+        let (conditions, definition) = (&from.conditions, format!("{:?}", from.conditions));
+        to::FirewallRule {
+            log: from.log,
+            limit: limit.map(Arc::new),
+            ..to::FirewallRule::new(
+                from.number,
+                action,
+                self.flow_match(conditions),
+                &definition,
+            )
+        }
+    }
+
+    pub(crate) fn flow_match(&self, from: &FlowConditions) -> FlowMatch {
+        let tenants = |is_negated| {
+            let terms = from.tenants.iter().filter(|it| it.is_negated == is_negated);
+            terms.map(|it| it.value.clone()).collect()
+        };
+        FlowMatch {
+            tenants: tenants(false),
+            other_tenants: tenants(true),
+            ingress: condition(&from.ingress, |it| self.interfaces(it)),
+            egress: condition(&from.egress, |it| self.interfaces(it)),
+            source: condition(&from.sources, |it| self.addresses(it)),
+            destination: condition(&from.destinations, |it| self.addresses(it)),
+            transport: self.transport(from),
+            source_port: condition(&from.source_ports, |it| self.ports(it)),
+        }
+    }
+
+    /// Combines the conditions on protocol, destination port and ICMP type.
+    fn transport(&self, from: &FlowConditions) -> Condition {
+        let mut keys = condition(&from.protocols, |it| protocols(*it)).to_set();
+        if !from.destination_ports.is_empty() || !from.source_ports.is_empty() {
+            let ports = condition(&from.destination_ports, |it| self.ports(it)).to_set();
+            let ports = ports.intersection(&(0, u16::MAX.into()).into());
+            let with = |protocol| {
+                let base = transport_key(protocol, 0);
+                ports
+                    .ranges()
+                    .iter()
+                    .map(move |(first, last)| (base + first, base + last))
+            };
+            keys = keys.intersection(&with(Protocol::TCP).chain(with(Protocol::UDP)).collect());
+        }
+        if !from.icmp_types.is_empty() {
+            let echoes = condition(&from.icmp_types, |it| echo_requests(*it)).to_set();
+            let icmp = union(protocols(IpProtocol::Icmp));
+            keys = keys.intersection(&echoes).intersection(&icmp);
+        }
+        Condition::within(keys)
+    }
+
+    /// A name that this router lacks gives an empty set.
+    fn interfaces(&self, name: &Name) -> Vec<Arc<RangeSet>> {
+        let named = self.router.all_interfaces().filter(|it| it.name == *name);
+        one(named
+            .map(|it| interface_key(Some(it.giid)))
+            .map(|it| (it, it)))
+    }
+
+    fn addresses(&self, value: &Addresses) -> Vec<Arc<RangeSet>> {
+        match value {
+            Addresses::Prefix(prefix) => one(prefix_ranges(*prefix)),
+            Addresses::Range(first, last) => one(address_ranges(*first, *last)),
+            Addresses::Set(name) => self
+                .address_sets
+                .get(name)
+                .cloned()
+                .unwrap_or_else(|| one([])),
+            Addresses::Subnets(name) => {
+                let named = self.router.all_interfaces().filter(|it| it.name == *name);
+                let subnets = named
+                    .flat_map(|it| &it.addresses)
+                    .filter_map(|it| it.interface.subnet());
+                one(subnets.flat_map(prefix_ranges))
+            }
+            Addresses::Router => vec![Arc::clone(&self.own)],
+        }
+    }
+
+    /// The parts of a set with `members` and a `fetched` part of its own.
+    fn flatten(
+        &self,
+        members: &[Addresses],
+        fetched: Option<&Arc<RangeSet>>,
+    ) -> Vec<Arc<RangeSet>> {
+        let (mut configured, mut parts) = (Vec::new(), Vec::from_iter(fetched.cloned()));
+        for member in members {
+            let mut of_member = self.addresses(member).into_iter();
+            configured.extend(of_member.next());
+            for part in of_member {
+                if !parts.iter().any(|it| Arc::ptr_eq(it, &part)) {
+                    parts.push(part);
+                }
+            }
+        }
+        parts.insert(0, Arc::new(union(configured)));
+        parts
+    }
+
+    fn ports(&self, value: &Ports) -> Vec<Arc<RangeSet>> {
+        match value {
+            Ports::Range(range) => one([(range.first.into(), range.last.into())]),
+            Ports::Set(name) => vec![self.port_sets.get(name).cloned().unwrap_or_default()],
+        }
+    }
+}
+
+/// `resolve` gives at least one set for each value, because an empty list would match everything.
+fn condition<T>(terms: &[Term<T>], resolve: impl Fn(&T) -> Vec<Arc<RangeSet>>) -> Condition {
+    let sets = |is_negated| {
+        let terms = terms.iter().filter(|it| it.is_negated == is_negated);
+        let all = terms.flat_map(|it| resolve(&it.value));
+        // Named sets stay shared. Literal values are merged, so that a match needs one search.
+        let (mut shared, literal): (Vec<_>, Vec<_>) = all.partition(|it| Arc::strong_count(it) > 1);
+        if !literal.is_empty() {
+            shared.push(Arc::new(union(literal)));
+        }
+        shared
+    };
+    Condition {
+        include: sets(false),
+        exclude: sets(true),
+    }
+}
+
+fn one(ranges: impl IntoIterator<Item = Range>) -> Vec<Arc<RangeSet>> {
+    vec![Arc::new(ranges.into_iter().collect())]
+}
+
+fn union(sets: impl IntoIterator<Item = Arc<RangeSet>>) -> RangeSet {
+    sets.into_iter()
+        .flat_map(|it| it.ranges().to_vec())
+        .collect()
+}
+
+fn protocols(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {
+    match protocol {
+        IpProtocol::Icmp => one([Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys)),
+        IpProtocol::Number(number) => one([protocol_keys(number)]),
+    }
+}
+
+/// The protocols in which `kind` is an echo request.
+fn echo_requests(kind: IcmpType) -> Vec<Arc<RangeSet>> {
+    let v4 = (kind.v4 == Some(ECHO_REQUEST.0)).then_some(Protocol::ICMP);
+    let v6 = (kind.v6 == Some(ECHO_REQUEST.1)).then_some(Protocol::ICMPV6);
+    one(v4.into_iter().chain(v6).map(protocol_keys))
+}
+
+/// The addresses of all nodes of `router`, with derived link-local ones.
+pub(crate) fn own_addresses(router: &Router) -> RangeSet {
+    let of_node = |node: &Node| super::forwarding::spoken(router, node, &Grouping::default());
+    let addresses = router
+        .nodes
+        .iter()
+        .flat_map(of_node)
+        .flat_map(|it| it.addresses);
+    let ips = addresses.flat_map(|it| [Some(it.ip), it.utility]).flatten();
+    ips.map(address_key).map(|it| (it, it)).collect()
+}
