@@ -6,7 +6,7 @@
 //! wiring witness args doctor   startup, and checks of the machine
 //! api shutdown bootstrap       operator requests, process exit, node.toml and certificates
 //! monitoring telemetry         alarms, events, metric history, OpenTelemetry
-//! session_records              export as IPFIX, syslog and OTLP logs
+//! session_records rule_log     export as IPFIX, syslog and OTLP logs; the firewall log
 //! status                       read-only queries over `NodeView`
 //! redundancy quorum health     role placement, quorum loss, readiness
 //! dhcp                         DHCP and the DNS forwarder
@@ -16,6 +16,7 @@
 //! plan probe process generate  configuration compilers and utilities
 //! ```
 
+mod address_sets;
 mod api;
 mod args;
 mod bootstrap;
@@ -35,8 +36,10 @@ mod quorum;
 mod records;
 mod redundancy;
 mod replication;
+mod review;
 mod roles;
 mod routing;
+mod rule_log;
 mod session_records;
 mod shutdown;
 mod status;
@@ -95,7 +98,10 @@ fn main() -> ExitCode {
         Command::Setup(args) => cli::run_setup(&args),
         Command::CreateAdmin(args) => client(cli::run_create_admin(args)),
         Command::Import(args) => cli::run_import(&args),
-        Command::Validate(args) => cli::run_validate(&args, bootstrap::inspect),
+        Command::Validate(args) => cli::run_validate(&args, bootstrap::inspect, |old, new| {
+            let found = review::review(old, new, None);
+            (found.access, found.problems)
+        }),
     }
 }
 

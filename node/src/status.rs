@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod dhcp;
 pub(crate) mod drift;
 pub(crate) mod explain;
+pub(crate) mod firewall;
 pub(crate) mod flows;
 pub(crate) mod ha;
 pub(crate) mod history;
@@ -78,6 +79,7 @@ pub(crate) struct NodeView {
     pub(crate) placements: Vec<watch::Receiver<placement::View>>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
     pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
+    pub(crate) address_sets: crate::address_sets::AddressSets,
     pub(crate) dhcp: crate::dhcp::Dhcp,
     pub(crate) multicast: crate::multicast::Multicast,
     pub(crate) web: ops::web::Web,

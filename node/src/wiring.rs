@@ -25,6 +25,7 @@
 //!
 //! Each redundancy group has its own heartbeat thread and takeover, timeline and placement tasks.
 
+mod address_sets;
 mod dhcp;
 mod inward;
 mod local;
@@ -43,13 +44,14 @@ use runtime::{Clock, Subsystem};
 use types::Gates;
 use wire::PairKey;
 
+use crate::address_sets::AddressSets;
 use crate::api::peer_rpc::serve_peer;
 use crate::api::{Api, startup};
 use crate::bootstrap::removed::RemovalWatch;
 use crate::bootstrap::{heartbeat_key, keep_members};
 use crate::configuration::cache::ConfigCache;
 use crate::configuration::running::Running;
-use crate::configuration::{reconcile, running};
+use crate::configuration::{boot_sysctls, reconcile, running};
 use crate::monitoring;
 use crate::monitoring::Monitor;
 use crate::plan;
@@ -116,6 +118,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         heartbeat_key,
         &mut subsystem,
     );
+    let (site, running) = (parts.view.site.clone(), parts.view.running.clone());
+    let sysctls = boot_sysctls::keep(boot_sysctls::path(file), site, running);
+    subsystem.spawn("node.sysctl", sysctls);
     let directory = bootstrap.data_directory.clone();
     start_management(&parts, ends, &operators, directory, &mut subsystem)?;
     let (divergence, departure) = (divergence(&parts), departure(&parts));
@@ -143,6 +148,9 @@ fn start_management(
     let peer_rpc = async move { serve_peer(&server, &slot).await };
     monitoring::start(&monitor, ends, peer_rpc, directory.clone(), subsystem)?;
     telemetry::start(&api.telemetry, subsystem);
+    let (data_plane, running) = (api.view.data_plane.clone(), api.view.running.clone());
+    let rule_log = crate::rule_log::run(data_plane, running, subsystem.shutdown());
+    subsystem.spawn("firewall log", rule_log);
     crate::session_records::start(&api.view, subsystem)
         .context("cannot start the export of session records")?;
     let started = api.view.web.start(
@@ -171,24 +179,27 @@ struct Parts {
     hooks: Vec<config::bootstrap::Hook>,
     pair_key: PairKey,
     records: Records,
+    address_sets: AddressSets,
 }
 
 fn start(
     bootstrap: &Bootstrap,
     site: Site,
     clock: Clock,
-    (cluster, running): (Cluster, Running),
+    (cluster, mut running): (Cluster, Running),
     heartbeat_key: &PairKey,
     records: Records,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
     let (packets, packet_events) = mailbox(publish::BOUND);
     let process = process(bootstrap, &cluster);
+    let address_sets = AddressSets::load(&bootstrap.data_directory, &running.valid);
+    running.fetched = address_sets.fetched();
     let (router, node) = plan::locate(&running.valid, &site.router, &site.node)?;
     let gates = Gates::closed(router.redundancy_groups.len());
     let grouping = Grouping::of(router, node);
-    let authority = running.valid.authority();
-    let planned = plan::forwarding::compile((process, &grouping), authority, router, node);
+    let policy = (running.valid.authority(), &*running.fetched);
+    let planned = plan::forwarding::compile((process, &grouping), policy, router, node);
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
     reconcile::share_reserve(&data_plane, &site.nodes(), &site, &running);
     local::warn_about_cores(node, process.cores);
@@ -226,6 +237,7 @@ fn start(
         config_cache: ConfigCache::default(),
         pair_key: heartbeat_key.clone(),
         records,
+        address_sets,
     };
     let (traces, followed) = mailbox(latency::BOUND);
     let timelines = outward::start(&parts, (packet_events, traces), role_events, subsystem);

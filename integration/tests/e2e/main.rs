@@ -1,5 +1,6 @@
 //! End-to-end tests of the `tandem` binary in network namespaces. They need no root and no packages.
 
+mod address_sets;
 mod addresses;
 mod backup;
 mod command_line;
@@ -12,6 +13,7 @@ mod dual_router;
 mod elections;
 mod fabric;
 mod failover;
+mod firewall_review;
 mod flows;
 mod follower;
 mod forwarding;
@@ -53,6 +55,7 @@ use lab::harness::{self, Suite};
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 
 const SUITES: &[Suite] = &[
+    ("address_sets", address_sets::CASES),
     ("addresses", addresses::CASES),
     ("backup", backup::CASES),
     ("command_line", command_line::CASES),
@@ -66,6 +69,7 @@ const SUITES: &[Suite] = &[
     ("fabric", fabric::CASES),
     ("failover", failover::CASES),
     ("timeline", timeline::CASES),
+    ("firewall_review", firewall_review::CASES),
     ("flows", flows::CASES),
     ("follower", follower::CASES),
     ("forwarding", forwarding::CASES),

@@ -19,7 +19,9 @@ use crate::status::service_paths::failed_paths;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The alarms that belong to the router. All others belong to the reporting node.
-pub(super) const OF_ROUTER: [&str; 4] = [
+pub(super) const OF_ROUTER: [&str; 6] = [
+    "address-set-fetch-failed",
+    "address-set-missing",
     "service-path-down",
     "peer-unreachable",
     "peer-path-down",
@@ -43,6 +45,7 @@ pub(super) async fn run(view: &NodeView) {
         collector.dhcp_and_dns();
         collector.inherit(&mut inherited);
         collector.host(&mut expected_listeners);
+        collector.address_sets();
         collector.uplinks();
         collector.peers();
         collector.management();
@@ -151,6 +154,12 @@ impl Collector<'_> {
                     format!("no program listens for host-service {name}"),
                 );
             }
+        }
+    }
+
+    fn address_sets(&mut self) {
+        for fault in self.view.address_sets.faults(self.view.clock.now()) {
+            self.add(fault.impact, fault.kind, &fault.subject, fault.message);
         }
     }
 

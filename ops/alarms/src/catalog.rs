@@ -138,6 +138,30 @@ pub static CATALOG: &[Definition] = &[
         next_step: "Free space in the data directory. After a lost file, start the other node.",
     },
     Definition {
+        kind: "address-set-fetch-failed", category: Category::System, severity: Severity::Major, seconds: (0, 1),
+        cause: "The list of an address-set cannot be downloaded, is too large or is invalid, or one of its host names does not resolve.",
+        impact: "Firewall rules use the last good copy.",
+        next_step: "Check the url or host-name, the router's dns server and the route to the server.",
+    },
+    Definition {
+        kind: "address-set-missing", category: Category::System, severity: Severity::Critical, seconds: (10, 1),
+        cause: "An address-set has no copy of its list, or none of its host names has resolved yet.",
+        impact: "Firewall rules match none of those addresses, so a block list blocks nothing.",
+        next_step: "See 'tandem show firewall' for the error of the last attempt.",
+    },
+    Definition {
+        kind: "address-set-differs", category: Category::System, severity: Severity::Major, seconds: (0, 1),
+        cause: "The nodes have had different copies of an address-set for 5 s.",
+        impact: "A failover would change what firewall rules match.",
+        next_step: "Check the HA links, and that both nodes run the same revision.",
+    },
+    Definition {
+        kind: "address-set-file", category: Category::System, severity: Severity::Minor, seconds: (5, 1),
+        cause: "The copy of an address-set cannot be written to disk.",
+        impact: "After a restart, the node uses an older copy or none until the other node or the server answers.",
+        next_step: "Free space in the data directory.",
+    },
+    Definition {
         kind: "dhcp-pool-exhausted", category: Category::Interface, severity: Severity::Major, seconds: (0, 1),
         cause: "A DHCP client found no free address in the last two minutes.",
         impact: "New hosts get no address.",

@@ -1,0 +1,347 @@
+//! Finds rules and services that probably do not do what their author meant.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use session::Route;
+use session::policy::{Action, FirewallRule, RangeSet, Service};
+use types::{DropReason, FlowKey, Name};
+
+use super::assertion::example;
+use super::classes::{Destination, Sender, family};
+use super::diagram::Node;
+use super::reach::Reach;
+use super::{Analysis, Site};
+use crate::pipeline::Delivery;
+
+/// The unused rules for which the cause is searched.
+const EXPLAINED_RULES: usize = 100;
+
+/// A likely mistake in a policy.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Finding {
+    /// Earlier firewall rules decide every flow that this one matches.
+    ShadowedRule {
+        /// Its number.
+        rule: u32,
+        /// One of the earlier rules.
+        by: u32,
+    },
+    /// No flow that can arrive meets the conditions of this rule.
+    UnmatchedRule(u32),
+    /// No flow that this rule allows has a route or a service of the router.
+    UndeliverableRule(u32),
+    /// An entry of an access policy never decides, because one with the opposite permission outranks it.
+    ShadowedEntry {
+        /// The service.
+        service: Name,
+        /// The entry, such as `deny lan`.
+        entry: Name,
+        /// The entry that decides instead.
+        by: Name,
+    },
+    /// A service admits senders that a wider one denies.
+    LiftedDenial {
+        /// The narrower service.
+        service: Name,
+        /// The wider one.
+        wider: Name,
+        /// Its entry.
+        entry: Name,
+    },
+    /// No destination of this service has a route.
+    NoRoute(Name),
+    /// All destinations of this service are inner ones, but it leads to an uplink.
+    RoutedToUplink(Name),
+    /// A service for all destinations follows the FIB into the network of another tenant.
+    JoinsTenants {
+        /// The service.
+        service: Name,
+        /// The tenant that it admits.
+        from: Name,
+        /// The tenant whose network that one reaches.
+        to: Name,
+    },
+}
+
+/// What the classes of a site show about its services.
+#[derive(Debug, Default)]
+pub(super) struct Observations<'a> {
+    services: BTreeMap<&'a Name, ServiceUse<'a>>,
+    /// Narrower and wider service, and whether only the wider one is about specific ports.
+    overlaps: BTreeSet<(&'a Name, &'a Name, bool)>,
+}
+
+#[derive(Debug)]
+struct ServiceUse<'a> {
+    service: &'a Service,
+    /// For IPv4 and IPv6, whether it has a destination.
+    families: (bool, bool),
+    has_route: bool,
+    has_inner_destination: bool,
+    /// The first pair of tenants that it joins.
+    joins: Option<(&'a Name, &'a Name)>,
+}
+
+impl<'a> Observations<'a> {
+    pub(super) fn note_destination(&mut self, destination: &Destination<'a>) {
+        let denying: Vec<_> = destination
+            .services
+            .iter()
+            .filter(|it| denials(it.service).next().is_some())
+            .collect();
+        for (transports, matched) in &destination.groups {
+            let Some(matched) = matched else {
+                continue;
+            };
+            let families = &mut self.of(matched.service).families;
+            families.0 |= destination.sample.is_ipv4();
+            families.1 |= destination.sample.is_ipv6();
+            for wider in denying
+                .iter()
+                .filter(|it| it.service.name != matched.service.name)
+            {
+                let keys = wider
+                    .transport
+                    .map_or_else(RangeSet::all, session::policy::Transport::keys);
+                if keys.intersects(transports) {
+                    let is_about_ports = !transports.difference(&keys).is_empty();
+                    self.of(wider.service);
+                    self.overlaps.insert((
+                        &matched.service.name,
+                        &wider.service.name,
+                        is_about_ports,
+                    ));
+                }
+            }
+        }
+    }
+
+    /// `is_open` means that the path works and the access policy admits some of the sender's addresses.
+    pub(super) fn note_delivery(
+        &mut self,
+        site: &'a Site,
+        sender: &Sender<'a>,
+        (key, delivery): (&FlowKey, &Delivery<'a>),
+        is_open: bool,
+    ) {
+        let Some(matched) = delivery.selection.service else {
+            return;
+        };
+        let used = self.of(matched.service);
+        used.has_inner_destination |= delivery.bypass == Some(DropReason::InnerDestination);
+        used.has_route |=
+            delivery.bypass.is_none() && (delivery.egress.is_some() || delivery.is_to_peer());
+        if is_open
+            && matched.prefix_len == 0
+            && matched.service.route == Route::Learned
+            && let Some(hop) = delivery.egress.map(|it| it.hop)
+            && !site.is_unrouted(key.dst.ip)
+            && !site.decider().is_uplink(hop.interface)
+            && let Some(egress) = site.topology.by_giid(hop.interface)
+        {
+            let tenants = sender.tenant.zip(egress.plan.tenant.as_ref());
+            used.joins = used.joins.or(tenants.filter(|(from, to)| from != to));
+        }
+    }
+
+    fn of(&mut self, service: &'a Service) -> &mut ServiceUse<'a> {
+        self.services.entry(&service.name).or_insert(ServiceUse {
+            service,
+            families: (false, false),
+            has_route: false,
+            has_inner_destination: false,
+            joins: None,
+        })
+    }
+}
+
+/// The positions of the entries of `service` that deny on purpose. The default counts if the service admits nobody.
+fn denials(service: &Service) -> impl Iterator<Item = usize> {
+    let (is_closed, entries) = (
+        service.rules.iter().all(|it| !it.allows),
+        service.access.rules().len(),
+    );
+    (0..entries + usize::from(is_closed)).filter(|it| !service.access.allows(*it))
+}
+
+impl Analysis {
+    /// The likely mistakes in the policy of a site.
+    pub fn findings(&mut self, reach: &Reach<'_>) -> BTreeSet<Finding> {
+        let mut all = self.unused_rules(reach);
+        let mut tenants = BTreeMap::<_, RangeSet>::new();
+        for sender in &reach.senders {
+            let sources = tenants.entry(sender.tenant).or_default();
+            *sources = sources.union(&sender.sources);
+        }
+        let Observations { services, overlaps } = &reach.observations;
+        for (name, used) in services
+            .iter()
+            .filter(|(_, it)| it.families != (false, false))
+        {
+            let service = (*name).clone();
+            all.extend(used.shadowed_entries(&tenants));
+            if let Some((from, to)) = used.joins {
+                all.insert(Finding::JoinsTenants {
+                    service,
+                    from: from.clone(),
+                    to: to.clone(),
+                });
+            } else if !used.has_route && used.service.rules.iter().any(|it| it.allows) {
+                let finding = if used.has_inner_destination {
+                    Finding::RoutedToUplink
+                } else {
+                    Finding::NoRoute
+                };
+                all.insert(finding(service));
+            }
+        }
+        for (narrow, wide, is_about_ports) in overlaps {
+            if let (Some(narrow), Some(wide)) = (services.get(narrow), services.get(wide))
+                && self
+                    .diagrams
+                    .spend(tenants.len() * (narrow.service.rules.len() + wide.service.rules.len()))
+            {
+                all.extend(narrow.lifted_denial(wide.service, *is_about_ports, &tenants));
+            }
+        }
+        all
+    }
+
+    fn unused_rules(&mut self, reach: &Reach<'_>) -> BTreeSet<Finding> {
+        let rules = reach.site.decider().policy().firewall().rules();
+        let [delivering, deciding] = [true, false].map(|needs_path| {
+            let regions = reach
+                .regions
+                .iter()
+                .filter(|it| it.outcome.is_deliverable || !needs_path);
+            let nodes = regions
+                .map(|it| self.diagrams.restrict(it.rules, it.flows))
+                .collect();
+            self.diagrams.rule_positions(nodes)
+        });
+        let mut findings = BTreeSet::new();
+        for (position, rule) in rules.iter().enumerate() {
+            if findings.len() == EXPLAINED_RULES {
+                break;
+            } else if !deciding.contains(&position) {
+                findings.insert(
+                    match self.first_shadow(reach, rule).and_then(|it| rules.get(it)) {
+                        Some(by) => Finding::ShadowedRule {
+                            rule: rule.number,
+                            by: by.number,
+                        },
+                        None => Finding::UnmatchedRule(rule.number),
+                    },
+                );
+            } else if rule.action == Action::Allow && !delivering.contains(&position) {
+                // An earlier rule may have taken all the flows that do have a path.
+                findings.insert(Finding::UndeliverableRule(rule.number));
+            }
+        }
+        findings
+    }
+
+    /// The position of the rule that decides some flow of `rule`.
+    fn first_shadow(&mut self, reach: &Reach<'_>, rule: &FirewallRule) -> Option<usize> {
+        reach.regions().find_map(|(sender, region)| {
+            let flows: Node = region.matching(
+                &mut self.diagrams,
+                sender,
+                (&rule.conditions, region.outcome.target),
+            );
+            self.diagrams
+                .leaf(region.rules, example(&self.diagrams, flows)?)
+                .rule_position()
+        })
+    }
+}
+
+impl ServiceUse<'_> {
+    /// The addresses among `sources` that are in the service's families.
+    fn senders(&self, sources: &RangeSet) -> RangeSet {
+        match self.families {
+            (true, true) => sources.clone(),
+            (is_ipv4, _) => sources.intersection(&family(is_ipv4)),
+        }
+    }
+
+    fn shadowed_entries(&self, tenants: &BTreeMap<Option<&Name>, RangeSet>) -> Vec<Finding> {
+        let Service {
+            name,
+            access,
+            rules,
+            ..
+        } = self.service;
+        let entries = access.rules();
+        if entries.iter().all(|it| it.allow) || entries.iter().all(|it| !it.allow) {
+            return Vec::new();
+        }
+        let (mut deciding, mut outranked) = (BTreeSet::new(), BTreeMap::new());
+        for (tenant, sources) in tenants {
+            let (sources, parts) = (self.senders(sources), access.partition(*tenant));
+            for ((position, entry), part) in entries.iter().enumerate().zip(&parts) {
+                if part.intersects(&sources) {
+                    deciding.insert(position);
+                    continue;
+                }
+                let wanted = entry.sources(*tenant).intersection(&sources);
+                let mut earlier = parts
+                    .iter()
+                    .zip(rules)
+                    .take(position)
+                    .filter(|_| !wanted.is_empty());
+                let opposite =
+                    earlier.find(|(part, by)| by.allows != entry.allow && part.intersects(&wanted));
+                outranked.extend(opposite.map(|(_, by)| (position, by)));
+            }
+        }
+        let unused = outranked
+            .into_iter()
+            .filter(|(position, _)| !deciding.contains(position));
+        let finding = |(position, by): (usize, &session::policy::Rule)| {
+            let entry = rules.get(position)?.text.clone();
+            Some(Finding::ShadowedEntry {
+                service: name.clone(),
+                entry,
+                by: by.text.clone(),
+            })
+        };
+        unused.filter_map(finding).collect()
+    }
+
+    /// An entry that names the same source as the denial is an intended exception, unless the denial is about specific ports.
+    fn lifted_denial(
+        &self,
+        wider: &Service,
+        is_about_ports: bool,
+        tenants: &BTreeMap<Option<&Name>, RangeSet>,
+    ) -> Option<Finding> {
+        let access = &self.service.access;
+        let specificity = |entry: &session::policy::AccessRule| {
+            (
+                entry.prefix.map(|it| it.prefix_len()),
+                entry.tenant.as_ref().map(|it| it.as_str().len()),
+            )
+        };
+        tenants.iter().find_map(|(tenant, sources)| {
+            let (sources, parts) = (self.senders(sources), access.partition(*tenant));
+            let denied = wider.access.partition(*tenant);
+            let position = denials(wider).find(|position| {
+                let Some(denied) = denied.get(*position).map(|it| it.intersection(&sources)) else {
+                    return false;
+                };
+                let least = wider.access.rules().get(*position).map(specificity);
+                let is_intended =
+                    |it| !is_about_ports && access.rules().get(it).map(specificity) >= least;
+                parts.iter().enumerate().any(|(it, part)| {
+                    access.allows(it) && !is_intended(it) && part.intersects(&denied)
+                })
+            })?;
+            Some(Finding::LiftedDenial {
+                service: self.service.name.clone(),
+                wider: wider.name.clone(),
+                entry: wider.rules.get(position)?.text.clone(),
+            })
+        })
+    }
+}

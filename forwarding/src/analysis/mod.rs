@@ -1,0 +1,87 @@
+//! Computes which flows a plan allows, without a running data plane.
+//!
+//! Addresses and ports are divided into classes within which services and routes give one result. The pipeline's own decision
+//! function routes one flow of each class. Firewall rules and access policies are then applied to whole sets of flows, which are
+//! stored as decision diagrams. All paths count as live, so a flow can have several.
+
+mod assertion;
+mod classes;
+mod describe;
+mod diagram;
+mod difference;
+mod findings;
+mod reach;
+mod sessions;
+mod target;
+
+use std::net::IpAddr;
+
+use session::policy::{Access, RangeSet};
+use types::Giid;
+
+use crate::model::plan::Topology;
+use crate::model::routing::Routing;
+use crate::pipeline::Decider;
+
+pub use assertion::{AssertionResult, Counterexample, Expectation};
+pub use describe::Vocabulary;
+pub use diagram::FlowBox;
+pub use difference::{Change, ChangeKind};
+pub use findings::Finding;
+pub use reach::Reach;
+pub use sessions::{SessionEffect, session_effect};
+pub use target::{Target, Translation};
+
+/// One node's plan, with what the analysis must know beyond it.
+#[derive(Debug)]
+pub struct Site {
+    /// Interfaces, policy and configured routes.
+    pub topology: Topology,
+    /// The routes that depend on others.
+    pub routing: Routing,
+    /// The addresses of the other node. Traffic to them is traffic to the router, which that node decides.
+    pub peer_addresses: RangeSet,
+    /// For one address and port, the first entry decides.
+    pub local_services: Vec<LocalService>,
+    /// The interfaces on which a routing protocol may learn any prefix that has no configured route.
+    pub learning: Vec<Giid>,
+    /// Whether an assertion names an egress interface. If none does and no rule either, paths need not be distinguished.
+    pub asserts_egress: bool,
+}
+
+/// A service on one of the router's addresses.
+#[derive(Clone, Debug)]
+pub struct LocalService {
+    /// The address.
+    pub address: IpAddr,
+    /// Its transport keys.
+    pub transports: RangeSet,
+    /// The ingress interfaces that offer it.
+    pub interfaces: RangeSet,
+    /// On other interfaces, later entries may take its ports. Otherwise these are closed.
+    pub yields_elsewhere: bool,
+    /// Who may use it if no firewall rule matches.
+    pub access: Access,
+}
+
+/// The working memory for the sites that are analysed together.
+#[derive(Debug, Default)]
+pub struct Analysis {
+    diagrams: diagram::Diagrams,
+}
+
+impl Site {
+    const fn decider(&self) -> Decider<'_> {
+        Decider {
+            topology: &self.topology,
+            routing: &self.routing,
+        }
+    }
+}
+
+impl Analysis {
+    /// Whether the limit on time and memory was reached. If so, results since the last check are incomplete.
+    pub const fn is_exhausted(&self) -> bool {
+        self.diagrams.is_exhausted()
+    }
+}

@@ -1,0 +1,570 @@
+//! Seeded pairs of policies: the analysis and revalidation must agree with what the pipeline does to first packets.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use forwarding::analysis::{
+    Analysis, AssertionResult, Change, ChangeKind, Expectation, Site, Target, Translation,
+};
+use forwarding::model::plan::{PortIndex, Topology};
+use forwarding::{NextHops, Outcome, Plan, Routing};
+use session::policy::{
+    AccessRule, Action, Condition, Firewall, FirewallRule, FlowMatch, InterfaceRules, MemberInput,
+    NatRules, Policy, PolicyInput, RangeSet, Scope, ServiceInput, StaticMapping, TenantInput,
+    Transport, address_key, interface_key, protocol_keys, transport_key,
+};
+use types::digest::mix;
+use types::{Direction, Endpoint, FlowKey, Giid, Hop, NodeId, Protocol};
+
+use crate::support::frames::Build;
+use crate::support::plan::{plan, routes};
+use crate::support::rules::{REMOTE, forward, service, two_uplinks, uplink};
+use crate::support::{
+    Bench, CLIENT, CLIENT_MAC, CLIENT_V6, DMZ_DEVICE, DMZ_HOST, DMZ_HOST_V6, EXTERNAL, GATEWAY,
+    GATEWAY_V6, LAN_DEVICE, SERVER, WAN_DEVICE,
+};
+
+const SEEDS: u64 = 48;
+const PROBES: usize = 250;
+const DEVICES: [types::MacAddr; 3] = [LAN_DEVICE, WAN_DEVICE, DMZ_DEVICE];
+
+/// Senders by port, with a spoofed one.
+const SOURCES: [(usize, &str); 10] = [
+    (0, CLIENT),
+    (0, "192.0.2.200"),
+    (0, "198.18.5.5"),
+    (0, CLIENT_V6),
+    (0, DMZ_HOST),
+    (1, SERVER),
+    (1, REMOTE),
+    (2, DMZ_HOST),
+    (2, "198.19.9.9"),
+    (2, DMZ_HOST_V6),
+];
+const DESTINATIONS: [&str; 13] = [
+    "192.0.2.10",
+    "192.0.2.201",
+    "198.18.5.6",
+    "198.51.100.10",
+    "203.0.113.10",
+    "203.0.113.70",
+    "198.19.0.8",
+    "198.19.7.7",
+    EXTERNAL,
+    GATEWAY,
+    "2001:db8:1::a",
+    "2001:db8:3::a",
+    GATEWAY_V6,
+];
+const PREFIXES: [&str; 10] = [
+    "0.0.0.0/0",
+    "192.0.2.0/24",
+    "192.0.2.0/28",
+    "192.0.2.128/25",
+    "198.18.0.0/15",
+    "198.19.0.0/24",
+    "198.51.100.0/24",
+    "203.0.113.0/24",
+    "::/0",
+    "2001:db8:3::/64",
+];
+const PORTS: [u16; 4] = [22, 53, 80, 8080];
+const SOURCE_PORTS: [u16; 2] = [1_000, 2_000];
+const TENANTS: [&str; 3] = ["staff", "admin.staff", "guest"];
+
+/// Stands for the destination of a packet that the router answers.
+const ROUTER: Endpoint = Endpoint::new(IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
+
+struct Random(u64);
+
+/// A first packet and the port on which it arrives.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+struct Probe(usize, FlowKey);
+
+/// The egress interface and the translated destination; `None` for a reply of the router.
+type Delivered = Option<(Giid, Endpoint)>;
+
+impl Random {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 = mix(self.0.wrapping_add(1));
+        usize::try_from(self.0 % limit as u64).unwrap()
+    }
+
+    fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len())].clone()
+    }
+
+    fn one_in(&mut self, count: usize) -> bool {
+        self.below(count) == 0
+    }
+
+    fn condition(&mut self, rarity: usize, set: impl Fn(&mut Self) -> RangeSet) -> Condition {
+        let mut sets = |rarity| Vec::from_iter(self.one_in(rarity).then(|| Arc::new(set(self))));
+        Condition {
+            include: sets(rarity),
+            exclude: sets(3 * rarity),
+        }
+    }
+
+    fn flow_match(&mut self) -> FlowMatch {
+        let prefix = |it: &mut Self| RangeSet::of_prefixes([it.pick(&PREFIXES).parse().unwrap()]);
+        let interface = |it: &mut Self| single(interface_key(Some(Giid(it.pick(&[1, 2, 3])))));
+        let mut conditions = FlowMatch {
+            tenants: Vec::from_iter(self.one_in(4).then(|| self.pick(&TENANTS).into())),
+            other_tenants: Vec::from_iter(self.one_in(8).then(|| self.pick(&TENANTS).into())),
+            ingress: self.condition(4, interface),
+            egress: self.condition(4, interface),
+            source: self.condition(3, prefix),
+            destination: self.condition(2, prefix),
+            transport: self.condition(2, |it| it.transport().keys()),
+            source_port: Condition::default(),
+        };
+        if self.one_in(6) {
+            conditions.transport = Condition::within(protocol_keys(Protocol::UDP).into());
+            conditions.source_port = Condition::within(single(SOURCE_PORTS[0].into()));
+        }
+        conditions
+    }
+
+    fn transport(&mut self) -> Transport {
+        let (first, protocol) = (self.pick(&PORTS), self.pick(&[6, 6, 17, 17, 1, 47]));
+        match Protocol(protocol) {
+            protocol @ (Protocol::TCP | Protocol::UDP) => Transport {
+                protocol,
+                ports: first..=first + self.pick(&[0, 40]),
+            },
+            protocol => Transport::all_ports(protocol),
+        }
+    }
+
+    fn service(&mut self, name: usize, has_two_uplinks: bool) -> ServiceInput {
+        let prefix = if name == 0 {
+            PREFIXES[0]
+        } else {
+            self.pick(&PREFIXES)
+        };
+        let mut service = match self.below(6) {
+            0 | 1 => service(prefix, Vec::new()),
+            2 if name > 0 => forward(EXTERNAL, 8080, &["192.0.2.99"]),
+            3 | 4 if has_two_uplinks => {
+                service(prefix, vec![uplink(SERVER, 1, 1), uplink(DMZ_HOST, 1, 1)])
+            }
+            _ => service(prefix, vec![uplink(SERVER, 1, 1)]),
+        };
+        service.name = format!("s{name}").into();
+        service.scope = self.pick(&[Scope::Public, Scope::Public, Scope::Private]);
+        if service.transports.is_empty() && self.one_in(4) {
+            service.transports.push(self.transport());
+        }
+        for _ in 0..self.below(3) {
+            service.access.push(AccessRule {
+                tenant: self.one_in(2).then(|| self.pick(&TENANTS).into()),
+                prefix: self
+                    .one_in(2)
+                    .then(|| self.pick(&PREFIXES).parse().unwrap()),
+                allow: self.one_in(2),
+            });
+        }
+        service
+    }
+
+    /// Two plans with the same interfaces, and with some services and rules in common.
+    fn plans(&mut self) -> [Plan; 2] {
+        let (mut base, has_two_uplinks) = (plan(NodeId(1), 1), self.one_in(3));
+        base.interfaces[2].tenant = (!has_two_uplinks).then(|| "guest".into());
+        let more = [("198.18.5.0/24", 1, CLIENT), ("0.0.0.0/0", 2, SERVER)];
+        let fib = routes(&more[..=self.below(2)]);
+        let nat = if has_two_uplinks {
+            two_uplinks()
+        } else {
+            one_to_one()
+        };
+        let mut services: Vec<_> = (0..5).map(|it| self.service(it, has_two_uplinks)).collect();
+        let mut rules = Vec::new();
+        [8, 2].map(|new_rules| {
+            let changed = self.below(services.len());
+            services[changed] = self.service(changed, has_two_uplinks);
+            rules.retain(|_| !self.one_in(4));
+            for number in 0..self.below(new_rules) {
+                let action =
+                    self.pick(&[Action::Allow, Action::Allow, Action::Drop, Action::Reject]);
+                let rule =
+                    FirewallRule::new(number.try_into().unwrap(), action, self.flow_match(), "");
+                rules.insert(self.below(rules.len() + 1), rule);
+            }
+            let mut fib = fib.clone();
+            if self.one_in(3) {
+                let blackhole = fib::Path::new(fib::Origin::Static, 1, fib::Target::Blackhole);
+                fib.offer("198.19.7.0/24".parse().unwrap(), blackhole);
+            }
+            let input = PolicyInput {
+                services: services.clone(),
+                tenants: tenants(),
+                ..PolicyInput::default()
+            };
+            let policy = Policy::new(input)
+                .with_nat(nat.clone())
+                .with_firewall(Firewall::new(rules.clone()));
+            Plan {
+                policy: Arc::new(policy),
+                fib: Arc::new(fib),
+                ..base.clone()
+            }
+        })
+    }
+
+    fn probes(&mut self) -> BTreeSet<Probe> {
+        let mut probes = BTreeSet::new();
+        while probes.len() < PROBES {
+            let ((port, source), destination) = (self.pick(&SOURCES), self.pick(&DESTINATIONS));
+            let [source, destination] =
+                [source, destination].map(|it| it.parse::<IpAddr>().unwrap());
+            let icmp = if source.is_ipv4() {
+                Protocol::ICMP
+            } else {
+                Protocol::ICMPV6
+            };
+            let protocol = self.pick(&[
+                Protocol::TCP,
+                Protocol::UDP,
+                Protocol::UDP,
+                icmp,
+                Protocol(47),
+            ]);
+            let (from, to) = match protocol {
+                Protocol::TCP | Protocol::UDP => (self.pick(&SOURCE_PORTS), self.pick(&PORTS)),
+                _ => (0, 0),
+            };
+            let key = FlowKey {
+                src: Endpoint::new(source, from),
+                dst: Endpoint::new(destination, to),
+                protocol,
+            };
+            // The router answers a ping without a reverse path check, and the analysis has no spoofed senders.
+            let is_spoofed_ping = protocol.is_icmp()
+                && [EXTERNAL, GATEWAY].contains(&destination.to_string().as_str())
+                && ![(0, CLIENT), (1, SERVER), (2, DMZ_HOST)]
+                    .contains(&(port, &source.to_string()));
+            if source.is_ipv4() == destination.is_ipv4() && !is_spoofed_ping {
+                probes.insert(Probe(port, key));
+            }
+        }
+        probes
+    }
+}
+
+fn single(key: u128) -> RangeSet {
+    (key, key).into()
+}
+
+fn tenants() -> Vec<TenantInput> {
+    let members = [
+        ("staff", "0.0.0.0/0"),
+        ("staff", "::/0"),
+        ("admin.staff", "192.0.2.0/28"),
+    ];
+    let tenant = |(name, prefix): (&str, &str)| TenantInput {
+        name: name.into(),
+        members: vec![MemberInput {
+            interface: Some(Giid(1)),
+            prefix: prefix.parse().unwrap(),
+        }],
+    };
+    members.map(tenant).into()
+}
+
+fn one_to_one() -> NatRules {
+    let remote = "203.0.113.64/28".parse().unwrap();
+    let wan = InterfaceRules {
+        proxied: vec![remote],
+        gateways: vec![SERVER.parse().unwrap()],
+        ..InterfaceRules::default()
+    };
+    let mapping = StaticMapping {
+        inner: Giid(1),
+        outer: Some(Giid(2)),
+        local: "192.0.2.0/28".parse().unwrap(),
+        remote,
+    };
+    NatRules::new([(Giid(2), wan)].into(), &[mapping])
+}
+
+impl Probe {
+    fn frame(self) -> Vec<u8> {
+        let FlowKey { src, dst, protocol } = self.1;
+        let build = Build::new(
+            CLIENT_MAC,
+            DEVICES[self.0],
+            &src.ip.to_string(),
+            &dst.ip.to_string(),
+        );
+        match protocol {
+            Protocol::TCP => build.tcp((src.port, dst.port), 2, 1, 0, b""),
+            Protocol::UDP => build.udp(src.port, dst.port, b""),
+            Protocol::ICMP | Protocol::ICMPV6 => build.echo(true, 0, b""),
+            Protocol(number) => build.ip(number, &[0; 8]),
+        }
+    }
+
+    /// The keys of its fields, in the order of a flow box.
+    fn fields(self) -> [u128; 4] {
+        let FlowKey { src, dst, protocol } = self.1;
+        [
+            address_key(dst.ip),
+            transport_key(protocol, dst.port),
+            address_key(src.ip),
+            src.port.max(1).into(),
+        ]
+    }
+
+    fn flow_match(self) -> FlowMatch {
+        let [destination, transport, source, source_port] =
+            self.fields().map(|it| Condition::within(single(it)));
+        let ingress = Condition::within(single(self.0 as u128 + 1));
+        FlowMatch {
+            ingress,
+            source,
+            destination,
+            transport,
+            source_port,
+            ..FlowMatch::default()
+        }
+    }
+
+    /// Its translated destination, if it is among the flows of `change`.
+    fn destination_in(self, change: &Change) -> Option<Endpoint> {
+        let (flows, dst) = (&change.flows, self.1.dst);
+        let sets = [
+            &flows.destinations,
+            &flows.transports,
+            &flows.sources,
+            &flows.source_ports,
+        ];
+        let is_in = change.ingress.as_str() == ["lan", "wan", "dmz"][self.0]
+            && sets
+                .iter()
+                .zip(self.fields())
+                .all(|(set, key)| set.contains(key));
+        is_in.then(|| match change.target {
+            Target::Router => ROUTER,
+            Target::Host(address, port) => {
+                let ip = match address {
+                    Translation::None => dst.ip,
+                    Translation::Fixed(ip) => ip,
+                    Translation::Mapped { .. } => one_to_one().to_local(dst.ip).unwrap().1,
+                };
+                Endpoint::new(ip, port.unwrap_or(dst.port))
+            }
+        })
+    }
+}
+
+/// An active node on which the uplink `dead` has failed.
+fn bench(plan: &Plan, (giid, gateway): (u16, &str)) -> Bench {
+    let mut bench = Bench::edited(1, |it| *it = plan.clone());
+    let dead = [Hop {
+        interface: Giid(giid),
+        neighbor: gateway.parse().unwrap(),
+    }]
+    .into();
+    let next_hops = Arc::new(NextHops {
+        dead,
+        ..NextHops::default()
+    });
+    bench.shared.routing.store(Arc::new(Routing {
+        next_hops,
+        ..Routing::default()
+    }));
+    bench.begin();
+    bench
+}
+
+/// Sends real packets, once for each preferred uplink. An entry is `None` where the flow is dropped.
+struct Observer([Bench; 2]);
+
+impl Observer {
+    fn new(plan: &Plan) -> Self {
+        Self([(3, DMZ_HOST), (2, SERVER)].map(|dead| bench(plan, dead)))
+    }
+
+    fn observe(&mut self, probe: Probe) -> [Option<Delivered>; 2] {
+        self.0.each_mut().map(|bench| {
+            let outcome = bench.receive(PortIndex(probe.0), probe.frame());
+            let table = bench.shards[0].table();
+            let session = table
+                .lookup(&probe.1)
+                .and_then(|it| table.get(it.slot))
+                .map(route_of);
+            // Two hosts cannot share a portless mapping, so an empty policy ends the session.
+            if session.is_some() && probe.1.protocol.is_portless() {
+                let plan = bench.topology.plan.clone();
+                bench.reconfigure(Plan {
+                    policy: Arc::default(),
+                    ..plan.clone()
+                });
+                bench.revalidate();
+                bench.reconfigure(plan);
+            }
+            session
+                .map(Some)
+                .or((outcome == Ok(Outcome::Sent)).then_some(None))
+        })
+    }
+
+    fn destinations(&mut self, probe: Probe) -> BTreeSet<Endpoint> {
+        self.observe(probe)
+            .into_iter()
+            .flatten()
+            .map(|it| it.map_or(ROUTER, |(_, to)| to))
+            .collect()
+    }
+}
+
+fn route_of(session: &session::Session) -> (Giid, Endpoint) {
+    (
+        session.hop(Direction::Forward).interface,
+        session.key(Direction::Reverse).src,
+    )
+}
+
+fn site(plan: &Plan) -> Site {
+    Site {
+        topology: Topology::new(plan.clone(), &DEVICES),
+        routing: Routing::default(),
+        peer_addresses: RangeSet::default(),
+        local_services: Vec::new(),
+        learning: Vec::new(),
+        asserts_egress: true,
+    }
+}
+
+#[test]
+fn the_access_difference_agrees_with_the_pipeline() {
+    let mut differing = 0;
+    for seed in 0..SEEDS {
+        let mut random = Random(seed << 32);
+        let plans = random.plans();
+        let (sites, mut analysis) = (plans.each_ref().map(site), Analysis::default());
+        let [old, new] = sites.each_ref().map(|it| analysis.reach(it));
+        let changes = analysis.difference(&old, &new, usize::MAX);
+        assert_eq!(analysis.difference(&new, &new, usize::MAX), []);
+        let mut observers = plans.each_ref().map(Observer::new);
+        for probe in random.probes() {
+            let [before, after] = observers.each_mut().map(|it| it.destinations(probe));
+            let listed = |kind| -> BTreeSet<_> {
+                changes
+                    .iter()
+                    .filter(|it| it.kind == kind)
+                    .filter_map(|it| probe.destination_in(it))
+                    .collect()
+            };
+            assert_eq!(
+                listed(ChangeKind::Gains),
+                &after - &before,
+                "seed {seed}: {probe:?}"
+            );
+            assert_eq!(
+                listed(ChangeKind::Loses),
+                &before - &after,
+                "seed {seed}: {probe:?}"
+            );
+            differing += usize::from(before != after);
+        }
+    }
+    assert!(differing > 400, "only {differing} flows changed");
+}
+
+#[test]
+fn assertions_agree_with_the_pipeline() {
+    let (mut holding, mut broken) = (0, 0);
+    for seed in 0..SEEDS {
+        let mut random = Random((SEEDS + seed) << 32);
+        let [plan, _] = random.plans();
+        let (site, mut analysis, mut observer) =
+            (site(&plan), Analysis::default(), Observer::new(&plan));
+        let reach = analysis.reach(&site);
+        let is_broken = |it: &AssertionResult| matches!(it, AssertionResult::Broken(_));
+        for probe in random.probes().into_iter().step_by(5) {
+            let paths = observer.observe(probe).map(|it| it.is_some());
+            let [never, always] = [Expectation::Never, Expectation::Always]
+                .map(|it| analysis.check(&reach, &probe.flow_match(), it, true));
+            // `never` also names the flows that are translated to the destination.
+            let is_translated =
+                matches!(&never, AssertionResult::Broken(it) if it.key.dst != probe.1.dst);
+            assert!(
+                is_translated || is_broken(&never) == paths.contains(&true),
+                "seed {seed}: {probe:?}"
+            );
+            let holds = always == AssertionResult::Holds;
+            assert!(!holds || paths.contains(&true), "seed {seed}: {probe:?}");
+            assert!(holds || paths.contains(&false), "seed {seed}: {probe:?}");
+            holding += usize::from(holds);
+        }
+        for expectation in [Expectation::Never, Expectation::Always].repeat(10) {
+            if let AssertionResult::Broken(example) =
+                analysis.check(&reach, &random.flow_match(), expectation, true)
+            {
+                let port = plan
+                    .interfaces
+                    .iter()
+                    .position(|it| it.name == example.ingress)
+                    .unwrap();
+                let paths = observer
+                    .observe(Probe(port, example.key))
+                    .map(|it| it.is_some());
+                assert!(
+                    paths.contains(&(expectation == Expectation::Never)),
+                    "seed {seed}: {example:?}"
+                );
+                broken += 1;
+            }
+        }
+    }
+    assert!(
+        holding > 200 && broken > 200,
+        "{holding} hold, {broken} are broken"
+    );
+}
+
+#[test]
+fn no_session_outlives_the_policy_that_allowed_it() {
+    let (mut ended, mut kept) = (0, 0);
+    for seed in 0..SEEDS {
+        let mut random = Random((2 * SEEDS + seed) << 32);
+        let [old, new] = random.plans();
+        let mut running = bench(&old, random.pick(&[(2, SERVER), (3, DMZ_HOST)]));
+        for probe in random.probes() {
+            let _any_outcome = running.receive(PortIndex(probe.0), probe.frame());
+        }
+        let opened = running.sessions();
+        running.shared.routing.store(Arc::default());
+        running.reconfigure(new.clone());
+        running.begin();
+        running.revalidate();
+        ended += opened - running.sessions();
+        let mut observer = Observer::new(&new);
+        for (_, session) in running.shards[0].table().iter() {
+            // A session without a route carries nothing.
+            if !session.hop(Direction::Forward).is_closed() {
+                let port = usize::from(session.arrives_at(Direction::Forward).0 - 1);
+                let probe = Probe(port, session.key(Direction::Forward));
+                let allowed = observer.observe(probe);
+                // With a route through one uplink, a session may stay on the other.
+                let is_uplink = |giid| {
+                    new.policy
+                        .nat()
+                        .interface(giid)
+                        .is_some_and(|it| it.is_multi_wan)
+                };
+                let (egress, destination) = route_of(session);
+                let is_allowed = allowed.iter().flatten().flatten().any(|(by, to)| {
+                    *to == destination && (*by == egress || is_uplink(*by) && is_uplink(egress))
+                });
+                assert!(is_allowed, "seed {seed}: {probe:?}, {allowed:?}");
+                kept += 1;
+            }
+        }
+    }
+    assert!(ended > 150 && kept > 800, "{ended} ended, {kept} kept");
+}

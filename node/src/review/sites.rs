@@ -1,0 +1,271 @@
+//! Compiles a configuration for the analysis, with stand-ins for the addresses that are known only at run time.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use config::Valid;
+use config::valid::{AddressSet, Dhcp, LeasedAddress, NetworkInterface, Node, Router};
+use forwarding::analysis::{LocalService, Site};
+use forwarding::model::plan::Topology;
+use forwarding::{NextHops, Routing};
+use ipnet::{IpNet, Ipv4Net};
+use session::policy::{Access, FlowMatch, RangeSet, Scope, interface_key, transport_key};
+use types::{Giid, MacAddr, Name, Protocol};
+
+use crate::plan;
+use crate::plan::firewall::Fetched;
+use crate::plan::forwarding::Process;
+use crate::plan::host_services::HostServices;
+use crate::plan::redundancy::Grouping;
+use crate::plan::routes::Intent;
+
+/// Stand-ins must count as ordinary Internet hosts. These blocks are not routed, and not in the usual bogon lists either.
+const MEMBERS_V4: Ipv4Addr = Ipv4Addr::new(44, 128, 0, 0);
+const MEMBERS_V6: Ipv6Addr = Ipv6Addr::new(0x2ffe, 0, 0, 0, 0, 0, 0, 0);
+const LEASES: Ipv4Addr = Ipv4Addr::new(44, 128, 1, 0);
+
+const DNS: u16 = 53;
+
+/// A fetched set with the source of its members, so that a change of source is a change of access.
+type SetIdentity = (Name, Option<String>, Vec<String>);
+
+/// One address per family for each fetched set, and a lease for each DHCP client.
+pub(super) struct StandIns {
+    router: Name,
+    members: BTreeMap<SetIdentity, Arc<RangeSet>>,
+    leases: BTreeMap<Name, LeasedAddress>,
+}
+
+impl StandIns {
+    pub(super) fn new<'a>(configurations: impl Iterator<Item = &'a Valid>, router: &str) -> Self {
+        let (mut members, mut leases) = (BTreeMap::new(), BTreeMap::new());
+        for valid in configurations {
+            for set in valid
+                .authority()
+                .firewall
+                .address_sets
+                .iter()
+                .filter(|it| it.is_fetched())
+            {
+                let offset = u32::try_from(members.len() + 1).unwrap_or_default();
+                let v4 = IpAddr::from(Ipv4Addr::from_bits(MEMBERS_V4.to_bits() + offset));
+                let v6 = IpAddr::from(Ipv6Addr::from_bits(
+                    MEMBERS_V6.to_bits() + u128::from(offset),
+                ));
+                let addresses = RangeSet::of_prefixes([v4, v6].map(IpNet::from));
+                members.entry(identity(set)).or_insert(Arc::new(addresses));
+            }
+            for client in valid.router(router).into_iter().flat_map(clients) {
+                let network =
+                    LEASES.to_bits() + 4 * u32::try_from(leases.len()).unwrap_or_default();
+                leases.entry(client.name.clone()).or_insert(LeasedAddress {
+                    address: Ipv4Net::new_assert((network + 1).into(), 30),
+                    gateway: Some((network + 2).into()),
+                    resolvers: Vec::new(),
+                });
+            }
+        }
+        Self {
+            router: router.into(),
+            members,
+            leases,
+        }
+    }
+
+    /// `valid` with a lease on each DHCP client.
+    pub(super) fn lease(&self, valid: &Valid) -> Valid {
+        let clients = valid
+            .router(self.router.as_str())
+            .into_iter()
+            .flat_map(clients);
+        let leases = clients.filter_map(|it| Some((it.giid, self.leases.get(&it.name)?.clone())));
+        valid.with_leases(self.router.as_str(), &leases.collect())
+    }
+
+    pub(super) fn fetched(&self, valid: &Valid) -> Fetched {
+        let sets = valid.authority().firewall.address_sets.iter();
+        sets.filter_map(|it| {
+            Some((
+                it.name.clone(),
+                Arc::clone(self.members.get(&identity(it))?),
+            ))
+        })
+        .collect()
+    }
+
+    /// What each stand-in is called in a message.
+    pub(super) fn names(&self) -> Vec<(RangeSet, String)> {
+        let members = self.members.iter();
+        let members = members
+            .map(|((name, ..), set)| ((**set).clone(), format!("the fetched members of {name}")));
+        let leases = self.leases.iter().flat_map(|(name, lease)| {
+            let own = RangeSet::of_prefixes([IpAddr::from(lease.address.addr()).into()]);
+            let subnet = RangeSet::of_prefixes([lease.address.into()]).difference(&own);
+            [
+                (own, format!("the leased address of {name}")),
+                (subnet, format!("the leased subnet of {name}")),
+            ]
+        });
+        members.chain(leases).collect()
+    }
+
+    /// Whether the real addresses behind a stand-in could change what `conditions` match.
+    pub(super) fn is_named_by(&self, conditions: &FlowMatch) -> bool {
+        let mut sets = conditions
+            .source
+            .include
+            .iter()
+            .chain(&conditions.destination.include);
+        sets.any(|set| self.members.values().any(|it| Arc::ptr_eq(it, set)))
+    }
+
+    /// Compiles `node` of a configuration that has passed through [`StandIns::lease`].
+    pub(super) fn site(&self, valid: &Valid, router: &Router, node: &Node) -> Site {
+        let (plan, _) = plan::forwarding::compile(
+            (Process::OFFLINE, &Grouping::of(router, node)),
+            (valid.authority(), &self.fetched(valid)),
+            router,
+            node,
+        );
+        let intent = Intent::of(router, node);
+        let dependent: Vec<_> = intent.dependent.iter().map(|(route, _)| *route).collect();
+        let routing = Routing {
+            fib: routing::overlay(&plan.fib, &fib::Fib::default(), &dependent).fib,
+            speaker: None,
+            next_hops: Arc::new(NextHops {
+                live_routes: floating_routes(&intent),
+                ..NextHops::default()
+            }),
+        };
+        let macs = vec![MacAddr::TWIN; plan.interfaces.len()];
+        let topology = Topology::new(plan, &macs);
+        let mut assertions = valid.authority().firewall.assertions.iter();
+        Site {
+            peer_addresses: plan::firewall::own_addresses(router),
+            local_services: local_services(router, node, &topology),
+            learning: learning_interfaces(router, &topology),
+            asserts_egress: assertions.any(|it| !it.conditions.egress.is_empty()),
+            topology,
+            routing,
+        }
+    }
+}
+
+fn identity(set: &AddressSet) -> SetIdentity {
+    (set.name.clone(), set.url.clone(), set.host_names.clone())
+}
+
+fn clients(router: &Router) -> impl Iterator<Item = &NetworkInterface> {
+    router.all_interfaces().filter(|it| it.dhcp == Dhcp::Client)
+}
+
+/// The first node, and the second one if it has an interface of its own or lacks one.
+pub(super) fn distinct_nodes(router: &Router) -> impl Iterator<Item = &Node> {
+    let has_own = |node: &Node| {
+        node.device_interfaces
+            .iter()
+            .any(|it| !it.is_shared() && it.host_device.is_none())
+    };
+    let differ = router.nodes.iter().any(has_own);
+    router
+        .nodes
+        .iter()
+        .take(if differ { usize::MAX } else { 1 })
+}
+
+/// For each prefix, one route with the next hops of all its static routes.
+fn floating_routes(intent: &Intent) -> fib::Fib {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for route in &intent.fixed {
+        *counts.entry(route.prefix).or_default() += 1;
+    }
+    let mut hops = BTreeMap::<_, Vec<_>>::new();
+    for route in intent
+        .fixed
+        .iter()
+        .filter(|it| counts.get(&it.prefix) > Some(&1))
+    {
+        let alone = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
+        let path = alone.get(route.prefix.trunc());
+        hops.entry(route.prefix.trunc())
+            .or_default()
+            .extend(path.iter().flat_map(|it| it.target().hops()));
+    }
+    let mut all = fib::Fib::default();
+    for (prefix, hops) in hops.into_iter().filter(|(_, hops)| !hops.is_empty()) {
+        all.offer(
+            prefix,
+            fib::Path::new(fib::Origin::Static, 1, fib::Target::Hops(hops)),
+        );
+    }
+    all
+}
+
+/// The interfaces with an active OSPF instance or a route to a BGP neighbour.
+fn learning_interfaces(router: &Router, topology: &Topology) -> Vec<Giid> {
+    let protocols = router.protocols.iter();
+    let ospf = protocols
+        .clone()
+        .flat_map(|it| &it.ospf)
+        .flat_map(|it| &it.interfaces);
+    let neighbors = protocols
+        .flat_map(|it| &it.bgp)
+        .flat_map(|it| &it.neighbors);
+    let paths = neighbors.filter_map(|it| topology.plan.fib.lookup(it.address));
+    let bgp = paths
+        .flat_map(|it| it.path.target().hops())
+        .map(|it| it.interface);
+    let mut all: Vec<_> = ospf
+        .filter(|it| !it.is_passive)
+        .map(|it| it.giid)
+        .chain(bgp)
+        .collect();
+    all.retain(|it| topology.by_giid(*it).is_some());
+    all.sort_unstable();
+    all.dedup();
+    all
+}
+
+/// The DNS forwarder and then the host services, which is the order of the punt path.
+fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<LocalService> {
+    let single = |key| (key, key);
+    let forwarders = ::dhcp::Plan::new(router, node, &[]);
+    let interfaces: RangeSet = forwarders
+        .forwarders
+        .keys()
+        .map(|it| single(interface_key(Some(*it))))
+        .collect();
+    let dns = forwarders
+        .dns_addresses()
+        .into_iter()
+        .map(|address| LocalService {
+            address,
+            transports: [Protocol::TCP, Protocol::UDP]
+                .map(|it| single(transport_key(it, DNS)))
+                .into_iter()
+                .collect(),
+            interfaces: interfaces.clone(),
+            yields_elsewhere: true,
+            access: Access::new(Vec::new(), Scope::Public),
+        });
+    let host = HostServices::compile(router, node, topology);
+    let host = host
+        .addresses()
+        .flat_map(|address| host.on(address).map(move |it| (address, it)));
+    let host = host.map(|(address, service)| LocalService {
+        address,
+        transports: service
+            .transports
+            .iter()
+            .fold(RangeSet::default(), |all, it| all.union(&it.keys())),
+        interfaces: service
+            .is_enabled
+            .then(|| single(interface_key(Some(service.interface))))
+            .into_iter()
+            .collect(),
+        yields_elsewhere: false,
+        access: service.access.clone(),
+    });
+    dns.chain(host).collect()
+}
