@@ -39,6 +39,7 @@ pub use clients::ClientsArgs;
 pub use elections::ElectionsArgs;
 pub use failover::FailoverArgs;
 pub use fast_path::api::ApiArgs;
+pub use fast_path::firewall::FirewallArgs;
 pub use fast_path::gateway::GatewayArgs;
 pub use fast_path::ports::PortsArgs;
 pub use fast_path::records::SessionRecordsArgs;
@@ -112,6 +113,8 @@ pub enum BenchCommand {
     SessionSetup(SessionSetupArgs),
     /// Session setup rate with session records, compared with none.
     SessionRecords(SessionRecordsArgs),
+    /// Session setup rate and memory with many firewall rules and a large set, compared with none.
+    Firewall(FirewallArgs),
     /// SVR forwarding and recovery, compared with plain forwarding and a kernel tunnel.
     Svr(SvrArgs),
     /// Packet loss in a planned switchover, compared with keepalived and conntrackd.
@@ -146,6 +149,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Raft(args)) => raft::run(args),
         LabCommand::Bench(BenchCommand::Replication(args)) => replication::run(args),
         LabCommand::Bench(BenchCommand::SessionRecords(args)) => fast_path::records::run(args),
+        LabCommand::Bench(BenchCommand::Firewall(args)) => fast_path::firewall::run(args),
         LabCommand::Bench(BenchCommand::SessionSetup(args)) => fast_path::setup::run(args),
         LabCommand::Bench(BenchCommand::Svr(args)) => fast_path::svr::run(args),
         LabCommand::Bench(BenchCommand::Switchover(args)) => switchover::run(args),

@@ -1,0 +1,218 @@
+//! `tandem lab bench firewall`: measures what a large rule list and address set cost, and the time of an access difference.
+
+use std::fmt::Write as _;
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use lab::failure::Audience;
+use lab::observe::Observer;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::Single;
+use lab::topology::pair_witness::CLIENT;
+use runtime::Clock;
+use serde_json::Value;
+use types::digest::mix;
+
+use super::first_packets::Opening;
+use super::routers::Running;
+use crate::forwarding::{LAB_CORE, check_cores};
+use crate::report::{Case, at_least, conclude, median};
+
+const RULES: u32 = 5_000;
+const PREFIXES: u32 = 500_000;
+const REVIEWED_RULES: u32 = 1_000;
+
+const RATE_TARGET: f64 = 0.8;
+const MEMORY_TARGET_MIB: f64 = 64.0;
+const REVIEW_TARGET_S: f64 = 1.0;
+
+const OFFICE: &str = include_str!("../../../../proto/config/examples/office.conf");
+
+/// Benchmark options.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Exit status:
+  0 every target was met   1 a target was missed, or the lab failed
+
+Needs root and two cores.
+
+Examples:
+  tandem lab bench firewall --rounds 9 --json")]
+pub struct FirewallArgs {
+    /// Sessions to open.
+    #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
+    pub sessions: u32,
+    /// Number of rounds. Each target applies to the median.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub rounds: u8,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &FirewallArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| compare(args, sandbox))
+}
+
+fn compare(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
+    check_cores()?;
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let [mut without, mut with, mut memory, mut review] = [const { Vec::new() }; 4];
+    for round in 1..=args.rounds {
+        progress.step(&format!("round {round} of {}", args.rounds));
+        let plain = |network: &Single| Running::tandem(network, sandbox, (&[LAB_CORE], 1), "");
+        let mut opening = Opening::start_with(plain, clock)?;
+        let baseline = opening.running.memory()?;
+        without.push(opening.rate(args.sessions, 1, clock)?);
+        drop(opening);
+        let mut opening = Opening::start_with(|network| with_firewall(network, sandbox), clock)?;
+        let added = opening.running.memory()?.saturating_sub(baseline);
+        memory.push(f64::from(u32::try_from(added >> 10)?) / 1024.0);
+        with.push(opening.rate(args.sessions, 1, clock)?);
+        drop(opening);
+        review.push(time_review(sandbox, clock)?.as_secs_f64());
+    }
+    progress.end();
+    let name = format!("new sessions with {RULES} rules and {PREFIXES} prefixes");
+    let cases = [
+        at_least(&name, &with, ("without rules", &without), RATE_TARGET),
+        below("added memory", &memory, (MEMORY_TARGET_MIB, "MiB"))?,
+        below(
+            &format!("access difference of {REVIEWED_RULES} rules"),
+            &review,
+            (REVIEW_TARGET_S, "s"),
+        )?,
+    ];
+    Ok(conclude("firewall", "sessions/s", &cases, args.json))
+}
+
+fn below(name: &str, figures: &[f64], (target, unit): (f64, &str)) -> Result<Case> {
+    let figure = median(figures).context("no round was measured")?;
+    Ok(Case {
+        name: name.to_owned(),
+        ours: Some(figure),
+        peer: None,
+        peer_name: String::new(),
+        ratio: None,
+        bar: format!("{figure:.2} {unit} (target {target})"),
+        pass: Some(figure < target),
+        details: serde_json::json!({ "unit": unit }),
+    })
+}
+
+/// Starts a node whose rules match none of the measured flows, and waits until it has downloaded the set.
+fn with_firewall(network: &Single, sandbox: &Sandbox) -> Result<Running> {
+    let listener = network.generator.run(|| TcpListener::bind((CLIENT, 0)))??;
+    let url = format!("http://{}/", listener.local_addr()?);
+    std::thread::spawn(move || serve_list(&listener));
+    let mut lines = rules(RULES, Ipv4Addr::new(198, 19, 0, 0))?;
+    writeln!(lines, "config authority address-set listed url {url}")?;
+    for (number, side) in [(RULES + 1, "source"), (RULES + 2, "destination")] {
+        writeln!(
+            lines,
+            "config authority firewall rule {number} {side} listed"
+        )?;
+        writeln!(lines, "config authority firewall rule {number} action drop")?;
+    }
+    let running = Running::tandem(network, sandbox, (&[LAB_CORE], 1), &lines)?;
+    let observer = Observer::new(
+        sandbox.program(),
+        &sandbox.directory().join("a/tandem.sock"),
+    );
+    let mut set = Value::Null;
+    for _ in 0..120 {
+        std::thread::sleep(Duration::from_millis(500));
+        let reply = observer.show("firewall").unwrap_or_default();
+        set = reply.pointer("/sets/0").cloned().unwrap_or_default();
+        if set.get("fetched").and_then(Value::as_u64) == Some(PREFIXES.into()) {
+            // The plan with the set is compiled after the download.
+            std::thread::sleep(Duration::from_secs(1));
+            return Ok(running);
+        }
+    }
+    bail!("the node has not downloaded the set: {set}")
+}
+
+/// Answers one request with prefixes of which no two are adjacent.
+fn serve_list(listener: &TcpListener) -> Result<()> {
+    const IPV4: u32 = 1 << 15;
+    let mut list = String::new();
+    for index in 0..IPV4 {
+        writeln!(list, "{}", Ipv4Addr::from_bits(0xc613_0000 + 2 * index))?;
+    }
+    for index in IPV4..PREFIXES {
+        let network = (0x2001_0db8_8000_0000 + 2 * u128::from(index)) << 64;
+        writeln!(list, "{}/64", Ipv6Addr::from_bits(network))?;
+    }
+    let (mut stream, _) = listener.accept()?;
+    ensure!(stream.read(&mut [0; 4096])? > 0, "the request is empty");
+    write!(
+        stream,
+        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{list}",
+        list.len()
+    )?;
+    Ok(())
+}
+
+/// Rules with a mix of conditions. Each names a destination in 198.18.0.0/16, or a source in the /24 at `sources`.
+fn rules(count: u32, sources: Ipv4Addr) -> Result<String> {
+    let mut text = String::new();
+    for number in 1..=count {
+        let [kind, action, host, x, y, port, protocol, _] = mix(number.into()).to_be_bytes();
+        let mut settings = vec![format!(
+            "action {}",
+            if action % 2 == 0 { "allow" } else { "drop" }
+        )];
+        if kind % 4 < 2 {
+            settings.push(format!(
+                "source {}",
+                Ipv4Addr::from_bits(sources.to_bits() + u32::from(host))
+            ));
+        }
+        match kind % 4 {
+            1 | 2 => settings.push(format!("destination 198.18.{x}.{y}")),
+            3 => settings.push(format!("destination 198.18.{x}.0/24")),
+            _ => {}
+        }
+        if kind % 4 == 0 || protocol % 4 > 0 {
+            settings.push(format!(
+                "protocol {}",
+                if protocol % 2 == 0 { "tcp" } else { "udp" }
+            ));
+            settings.push(format!("destination-port {}", 1 + 4 * u16::from(port)));
+        }
+        for setting in settings {
+            writeln!(text, "config authority firewall rule {number} {setting}")?;
+        }
+    }
+    Ok(text)
+}
+
+/// The wall time of `tandem validate --against`, for rules added to the office example.
+fn time_review(sandbox: &Sandbox, clock: Clock) -> Result<Duration> {
+    let [old, new] = ["old.conf", "new.conf"].map(|it| sandbox.directory().join(it));
+    std::fs::write(&old, OFFICE)?;
+    std::fs::write(
+        &new,
+        OFFICE.to_owned() + &rules(REVIEWED_RULES, Ipv4Addr::new(192, 0, 2, 0))?,
+    )?;
+    let start = clock.now();
+    let mut command = Command::new(sandbox.program());
+    let output = command
+        .arg("validate")
+        .arg(new)
+        .arg("--against")
+        .arg(old)
+        .output()?;
+    let (time, text) = (clock.now() - start, String::from_utf8_lossy(&output.stdout));
+    ensure!(
+        text.contains(" lose"),
+        "the validation lists no change of access: {text}"
+    );
+    Ok(time)
+}
