@@ -1,7 +1,5 @@
 //! A node is restored from a backup taken while it was the sole voter.
 
-use raft::Health;
-
 use crate::support::backup::Backup;
 use crate::support::{A, B, Lab, W, eventually, set_config};
 
@@ -28,6 +26,13 @@ async fn of_the_time_alone(mut lab: Lab, part: &str) -> Lab {
         lab.count_on(A, 100);
     }
     lab
+}
+
+/// Waits until A has written its store to the quarantine. A lack of quorum does not show that: A also has none
+/// until it has elected itself.
+async fn quarantined(lab: &Lab) {
+    let control = lab.cluster(A).control.clone();
+    eventually("A's store is quarantined", || control.lineage().aside > 0).await;
 }
 
 /// B goes on with what both agreed on, and A joins it.
@@ -70,11 +75,7 @@ async fn an_operator_can_go_on_with_it_when_the_other_node_is_gone() {
     let mut lab = of_the_time_alone(Lab::pair(), "").await;
     lab.start(B).await;
     lab.start(A).await;
-    let control = lab.cluster(A).control.clone();
-    eventually("A decides nothing alone", || {
-        control.status().health == Health::NoQuorum
-    })
-    .await;
+    quarantined(&lab).await;
     for member in [B, A] {
         lab.stop(member).await;
     }
@@ -91,11 +92,10 @@ async fn an_operator_can_go_on_with_it_when_the_other_node_is_gone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outdated_store_is_quarantined_although_the_first_start_was_interrupted() {
-    let mut lab = of_the_time_alone(Lab::pair(), "").await;
+    let mut lab = of_the_time_alone(Lab::pair(), "control").await;
     let database = Backup::of(lab.data_dir(A).join("control"));
-    lab.start(B).await;
     lab.start(A).await;
-    lab.stop_all().await;
+    lab.stop(A).await;
     // The start has written its small files, but nothing to the database.
     database.put_back_except(&["incarnation"]);
     lab.start(A).await;
@@ -142,13 +142,9 @@ async fn a_witness_that_knows_better_is_believed_until_an_operator_goes_on() {
     let mut lab = of_the_time_alone(Lab::pair_with_witness(), "").await;
     lab.start(W).await;
     lab.start(A).await;
-    let control = lab.cluster(A).control.clone();
-    eventually("A decides nothing alone", || {
-        control.status().health == Health::NoQuorum
-    })
-    .await;
+    quarantined(&lab).await;
     lab.go_on_alone(A).await;
-    let revision = control.state().revision().0;
+    let revision = lab.cluster(A).control.state().revision().0;
     lab.commit(A, revision, "it goes on from there").await;
     lab.all_voters(&[A, W]).await;
 }
