@@ -55,7 +55,8 @@ fn an_imported_keepalived_pair_runs(sandbox: &Sandbox) -> Result<()> {
         .replace("# config", "config")
         .replace("TENANT", "lan0")
         .replace("DEVICE", "wan0")
-        .replace("UPLINK", "wan0");
+        .replace("UPLINK", "wan0")
+        .replace("GATEWAY", "203.0.113.10");
     commit_and_fail_over(
         sandbox,
         &text,
