@@ -181,6 +181,7 @@ impl Reviewer<'_> {
                     && routes.any(|it| it.service == *service)
             }
             Finding::ShadowedRule { .. }
+            | Finding::MissesForward { .. }
             | Finding::ShadowedEntry { .. }
             | Finding::LiftedDenial { .. }
             | Finding::RoutedToUplink(_)

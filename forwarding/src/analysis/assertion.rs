@@ -4,9 +4,9 @@ use session::policy::{FlowMatch, RangeSet, key_address, transport_key};
 use types::{FlowKey, Name, Protocol};
 
 use super::Analysis;
-use super::classes::{flow_key, lowest};
+use super::classes::{Sender, flow_key, lowest};
 use super::diagram::{Diagrams, FIELDS, Node};
-use super::reach::Reach;
+use super::reach::{Reach, Region};
 use super::target::Target;
 
 /// What an assertion requires.
@@ -58,8 +58,18 @@ impl Analysis {
         includes_router: bool,
     ) -> AssertionResult {
         let (diagrams, mut result) = (&mut self.diagrams, AssertionResult::Vacuous);
-        let decider = reach.site.decider();
-        for (sender, region) in reach.regions() {
+        // The best example comes from the widest class of IPv4 senders.
+        let mut regions: Vec<_> = reach.regions().collect();
+        regions.sort_by_cached_key(|(sender, _)| {
+            let widest = sender
+                .sources
+                .ranges()
+                .iter()
+                .map(|(first, last)| last - first)
+                .max();
+            (sender.sample.is_ipv6(), std::cmp::Reverse(widest))
+        });
+        for (sender, region) in regions {
             let target = region.outcome.target;
             if target == Target::Router && !includes_router {
                 continue;
@@ -76,35 +86,48 @@ impl Analysis {
                 Expectation::Never => diagrams.restrict(named, region.allowed),
                 Expectation::Always => diagrams.without(named, region.allowed),
             };
-            let Some(flow) = example(diagrams, breaking) else {
-                continue;
-            };
-            let [destination, transport, source, port] = flow;
-            let mut key = flow_key(key_address(source), key_address(destination), transport);
-            if matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
-                key.src.port = u16::try_from(port).unwrap_or(u16::MAX);
+            if let Some(flow) = example(diagrams, breaking) {
+                let rule = diagrams.leaf(region.rules, flow).rule_position();
+                return AssertionResult::Broken(Box::new(counterexample(
+                    reach,
+                    (sender, region),
+                    flow,
+                    rule,
+                )));
             }
-            let (policy, from) = (
-                decider.policy(),
-                crate::pipeline::policy_ingress(sender.interface),
-            );
-            let position = diagrams.leaf(region.rules, flow).rule_position();
-            let service = policy.select(&from, &decider.classified(&key)).service;
-            return AssertionResult::Broken(Box::new(Counterexample {
-                ingress: sender.interface.plan.name.clone(),
-                tenant: sender.tenant.cloned(),
-                key,
-                target,
-                rule: position
-                    .and_then(|it| policy.firewall().rules().get(it))
-                    .map(|it| it.number),
-                service: service
-                    .filter(|_| target != Target::Router)
-                    .map(|it| it.service.name.clone()),
-                is_deliverable: region.outcome.is_deliverable,
-            }));
         }
         result
+    }
+}
+
+fn counterexample(
+    reach: &Reach<'_>,
+    (sender, region): (&Sender<'_>, &Region),
+    [destination, transport, source, port]: [u128; FIELDS],
+    rule: Option<usize>,
+) -> Counterexample {
+    let (decider, target) = (reach.site.decider(), region.outcome.target);
+    let mut key = flow_key(key_address(source), key_address(destination), transport);
+    if matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
+        key.src.port = u16::try_from(port).unwrap_or(u16::MAX);
+    }
+    let (policy, from) = (
+        decider.policy(),
+        crate::pipeline::policy_ingress(sender.interface),
+    );
+    let service = policy.select(&from, &decider.classified(&key)).service;
+    Counterexample {
+        ingress: sender.interface.plan.name.clone(),
+        tenant: sender.tenant.cloned(),
+        key,
+        target,
+        rule: rule
+            .and_then(|it| policy.firewall().rules().get(it))
+            .map(|it| it.number),
+        service: service
+            .filter(|_| target != Target::Router)
+            .map(|it| it.service.name.clone()),
+        is_deliverable: region.outcome.is_deliverable,
     }
 }
 

@@ -112,6 +112,11 @@ impl Site {
             .union(&peer)
     }
 
+    /// The addresses that no host has.
+    pub(super) fn hostless(&self) -> RangeSet {
+        self.own_addresses().union(&self.ignored())
+    }
+
     /// Whether at most a default route is configured for `address`.
     pub(super) fn is_unrouted(&self, address: IpAddr) -> bool {
         let route = self
@@ -120,6 +125,21 @@ impl Site {
             .fib
             .lookup_with(&self.routing.fib, address);
         route.is_none_or(|it| it.prefix.prefix_len() == 0)
+    }
+
+    /// The addresses whose route has next hops, is not a default route and uses no uplink.
+    pub(super) fn inner_addresses(&self) -> RangeSet {
+        let (fib, decider) = (&self.topology.plan.fib, self.decider());
+        let is_inner = |address| {
+            let route = fib.lookup_with(&self.routing.fib, address);
+            route.is_some_and(|it| !it.path.target().hops().is_empty())
+                && !decider.is_external(address)
+        };
+        let classes = classes(self.routed_prefixes(), &unroutable());
+        let inner = classes
+            .iter()
+            .filter(|it| lowest(it).map(key_address).is_some_and(is_inner));
+        inner.flat_map(RangeSet::ranges).copied().collect()
     }
 
     fn routed_prefixes(&self) -> impl Iterator<Item = IpNet> {
@@ -143,10 +163,9 @@ impl Site {
             .routed_prefixes()
             .chain(policy.member_prefixes())
             .chain(mapped());
-        let classes = classes(prefixes.chain(gateways.map(IpNet::from)), &unroutable());
-        let hostless = self.own_addresses().union(&self.ignored()).complement();
+        let classes = classes(prefixes.chain(gateways.map(IpNet::from)), &self.hostless());
         let sampled = classes.into_iter().filter_map(|it| {
-            let sample = key_address(lowest(&it.intersection(&hostless))?);
+            let sample = key_address(lowest(&it)?);
             Some((sample, mapped().position(|net| net.contains(&sample)), it))
         });
         sampled.collect()

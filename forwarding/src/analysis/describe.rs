@@ -9,7 +9,7 @@ use types::{Endpoint, Protocol};
 
 use super::Site;
 use super::assertion::Counterexample;
-use super::classes::{family, transport_of, transports};
+use super::classes::{family, transports};
 use super::difference::{Change, ChangeKind};
 use super::target::{Target, Translation};
 
@@ -30,9 +30,7 @@ pub struct Vocabulary {
 impl Vocabulary {
     /// `names` has the addresses that stand for something else.
     pub fn new(sites: &[&Site], names: Vec<(RangeSet, String)>) -> Self {
-        let special = sites
-            .iter()
-            .flat_map(|it| [it.own_addresses(), it.ignored()]);
+        let special = sites.iter().map(|it| it.hostless());
         let hostless = special.fold(RangeSet::default(), |all, it| all.union(&it));
         Self { hostless, names }
     }
@@ -42,25 +40,24 @@ impl Vocabulary {
         let (mut order, mut subjects) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for change in changes {
             let key = (change.kind, self.object(change));
-            subjects
-                .entry(key.clone())
-                .or_insert_with(|| {
-                    order.push(key);
-                    Vec::new()
-                })
-                .push(self.subject(change));
+            let who = subjects.entry(key.clone()).or_insert_with(|| {
+                order.push(key);
+                Vec::new()
+            });
+            let subject = self.subject(change);
+            if !who.contains(&subject) {
+                who.push(subject);
+            }
         }
         order.sort_by_key(|(kind, _)| *kind);
         let sentence = |key: (ChangeKind, String)| {
             let who = subjects.get(&key)?;
-            let (verb, paths) = match key.0 {
-                ChangeKind::Gains => ("gain", ""),
-                ChangeKind::Loses => ("lose", ""),
-                ChangeKind::GainsOtherPaths => ("gain", " on the remaining egress interfaces"),
-                ChangeKind::LosesSomePaths => ("lose", " on some egress interfaces"),
+            let verb = match key.0 {
+                ChangeKind::Gains | ChangeKind::GainsOtherPaths => "gain",
+                ChangeKind::Loses | ChangeKind::LosesSomePaths => "lose",
             };
             let ending = if who.len() == 1 { "s" } else { "" };
-            Some(format!("{} {verb}{ending} {}{paths}", list(who), key.1))
+            Some(format!("{} {verb}{ending} {}", list(who), key.1))
         };
         order.into_iter().filter_map(sentence).collect()
     }
@@ -91,7 +88,8 @@ impl Vocabulary {
     }
 
     /// Such as `TCP 22 to 192.0.2.0/24`.
-    fn object(&self, Change { flows, target, .. }: &Change) -> String {
+    fn object(&self, change: &Change) -> String {
+        let Change { flows, target, .. } = change;
         let is_ipv4 = flows.destinations.intersects_range(IPV4);
         let (included, others) = (
             protocols(&flows.transports),
@@ -122,7 +120,20 @@ impl Vocabulary {
             Target::Host(..) if flows.destinations.difference(&self.hostless).is_empty() => exact(),
             Target::Host(..) => self.destinations(&flows.destinations, is_ipv4),
         };
-        format!("{what} to {to}{}", translation(*target))
+        let names: Vec<_> = change.egress.iter().map(ToString::to_string).collect();
+        let through = if names.is_empty() {
+            "some paths".to_owned()
+        } else {
+            list(&names)
+        };
+        let paths = match change.kind {
+            ChangeKind::Gains | ChangeKind::Loses => String::new(),
+            ChangeKind::GainsOtherPaths => format!(" through {through} too"),
+            ChangeKind::LosesSomePaths => {
+                format!(" through {through}, but another path stays open")
+            }
+        };
+        format!("{what} to {to}{}{paths}", translation(*target))
     }
 
     fn destinations(&self, set: &RangeSet, is_ipv4: bool) -> String {
@@ -174,7 +185,7 @@ impl Vocabulary {
                 hull.map_or_else(|| subnets(first, last).take(3).collect(), |it| vec![it]);
             match prefixes[..] {
                 _ if first == last => items.push(first.to_string()),
-                [_] | [_, _] => items.extend(prefixes.iter().map(ToString::to_string)),
+                [_] | [_, _] => items.extend(prefixes.iter().map(prefix_text)),
                 _ => items.push(format!("{first}-{last}")),
             }
         }
@@ -227,6 +238,14 @@ fn translation(target: Target) -> String {
     }
 }
 
+fn prefix_text(prefix: &IpNet) -> String {
+    if prefix.prefix_len() == prefix.max_prefix_len() {
+        prefix.addr().to_string()
+    } else {
+        prefix.to_string()
+    }
+}
+
 /// The longest prefix that holds both addresses.
 fn covering_prefix(first: IpAddr, last: IpAddr) -> Option<IpNet> {
     let mut prefix = IpNet::from(first);
@@ -245,7 +264,7 @@ fn subnets(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> {
     subnets.into_iter().flatten()
 }
 
-/// One item for each protocol or range of ports, such as `ping`, `UDP` or `TCP 80-90`.
+/// One item for each protocol or range of ports, such as `ping`, `UDP`, `TCP 80-90` or `TCP (not 25)`.
 fn protocols(keys: &RangeSet) -> Vec<String> {
     let mut items = Vec::new();
     for protocol in (1..=254)
@@ -256,15 +275,23 @@ fn protocols(keys: &RangeSet) -> Vec<String> {
             protocol_name(protocol),
             keys.intersection(&protocol_keys(protocol).into()),
         );
-        let ports = own
-            .ranges()
-            .iter()
-            .map(|it| (transport_of(it.0).1, transport_of(it.1).1));
-        items.extend(ports.map(|(first, last)| match (first, last) {
-            (0, 0) | (0 | 1, u16::MAX) => name.clone(),
-            _ => format!("{name} {}", span((first.into(), last.into()))),
-        }));
+        let (first, last) = protocol_keys(protocol);
+        let others = RangeSet::from((first + 1, last)).difference(&own);
+        let spans = |set: &RangeSet| -> Vec<_> {
+            set.ranges()
+                .iter()
+                .map(|it| span((it.0 - first, it.1 - first)))
+                .collect()
+        };
+        if others.is_empty() {
+            items.push(name);
+        } else if others.ranges().len() < own.ranges().len() {
+            items.push(format!("{name} (not {})", list(&spans(&others))));
+        } else {
+            items.extend(spans(&own).iter().map(|it| format!("{name} {it}")));
+        }
     }
+    items.sort_by_key(|it| it != "ping");
     items
 }
 

@@ -6,6 +6,7 @@ use session::policy::RangeSet;
 use types::Name;
 
 use super::Analysis;
+use super::classes::lowest;
 use super::diagram::{Diagrams, FlowBox, Node};
 use super::reach::Reach;
 use super::target::Target;
@@ -38,6 +39,8 @@ pub struct Change {
     pub has_other_interfaces: bool,
     /// Where the flows are or were delivered.
     pub target: Target,
+    /// If only some paths change, their egress interfaces.
+    pub egress: BTreeSet<Name>,
     /// The flows as they arrive.
     pub flows: FlowBox,
 }
@@ -51,75 +54,101 @@ struct Access {
     denied: Node,
 }
 
+impl Access {
+    const NONE: Self = Self {
+        allowed: Node::NONE,
+        denied: Node::NONE,
+    };
+}
+
 /// The source addresses of each tenant, by ingress interface.
 type Tenants<'a> = BTreeMap<&'a Name, BTreeMap<Option<&'a Name>, RangeSet>>;
 
 impl Analysis {
     /// The changes from `old` to `new`: at most `limit` for each kind, interface, tenant and target.
-    ///
-    /// Addresses that move between the router and hosts, or between an uplink and the site, are not changes of policy and are left out.
     pub fn difference(&mut self, old: &Reach<'_>, new: &Reach<'_>, limit: usize) -> Vec<Change> {
         let diagrams = &mut self.diagrams;
-        let (before, after) = (access(diagrams, old), access(diagrams, new));
+        let (before, after) = (access(diagrams, old, new), access(diagrams, new, old));
         let (old_tenants, new_tenants) = (tenants(old), tenants(new));
-        let special = [old, new].map(|it| it.site.own_addresses().union(&it.site.ignored()));
-        let hostless =
-            diagrams.sent_to(&special.iter().flat_map(RangeSet::ranges).copied().collect());
+        // On an uplink, a source that moves into or out of the site changes only what counts as spoofed.
+        let moved = old
+            .inner
+            .difference(&new.inner)
+            .union(&new.inner.difference(&old.inner));
+        let moved = diagrams.sent_by(&moved);
+        let hostless = diagrams.sent_by(&old.site.hostless().union(&new.site.hostless()));
+        let moved = diagrams.first_of(&[moved, hostless]);
         let mut changes = Vec::new();
         for key @ (ingress, target) in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-            let none = Access {
-                allowed: Node::NONE,
-                denied: Node::NONE,
-            };
-            let [was, is] = [&before, &after].map(|it| it.get(key).copied().unwrap_or(none));
-            let mut compared = Node::ALL;
-            if *target == Target::PLAIN {
-                compared = diagrams.without(compared, hostless);
-            }
-            if let (Some(one), Some(other)) = (old_tenants.get(ingress), new_tenants.get(ingress))
-                && is_uplink(new, ingress)
-            {
-                let [one, other] = [one, other]
-                    .map(|it| it.values().flat_map(RangeSet::ranges).copied().collect());
-                let common = diagrams.sent_by(&RangeSet::intersection(&one, &other));
-                compared = diagrams.restrict(compared, common);
-            }
+            let [was, is] =
+                [&before, &after].map(|it| it.get(key).copied().unwrap_or(Access::NONE));
+            let is_uplink = is_uplink(old, ingress) && is_uplink(new, ingress);
             for (kind, flows) in changed(diagrams, was, is) {
-                let flows = diagrams.restrict(flows, compared);
+                let flows = diagrams.without(flows, if is_uplink { moved } else { hostless });
+                if flows == Node::NONE {
+                    continue;
+                }
                 let all = if kind == ChangeKind::Loses {
                     &old_tenants
                 } else {
                     &new_tenants
                 };
-                for (tenant, sources) in all
-                    .get(ingress)
-                    .into_iter()
-                    .flatten()
-                    .filter(|_| flows != Node::NONE)
-                {
+                let denying = if kind == ChangeKind::LosesSomePaths {
+                    new
+                } else {
+                    old
+                };
+                let is_partial = matches!(
+                    kind,
+                    ChangeKind::LosesSomePaths | ChangeKind::GainsOtherPaths
+                );
+                for (tenant, sources) in all.get(ingress).into_iter().flatten() {
                     let senders = diagrams.sent_by(sources);
                     let flows = diagrams.restrict(flows, senders);
                     let has_other_interfaces =
                         all.values().filter(|it| it.contains_key(tenant)).count() > 1;
-                    changes.extend(
-                        diagrams
-                            .boxes(flows, limit)
-                            .into_iter()
-                            .map(|flows| Change {
-                                kind,
-                                ingress: (*ingress).clone(),
-                                tenant: tenant.cloned(),
-                                tenant_sources: sources.clone(),
-                                has_other_interfaces,
-                                target: *target,
-                                flows,
-                            }),
-                    );
+                    for flows in diagrams.boxes(flows, limit) {
+                        let egress =
+                            is_partial.then(|| closed_paths(diagrams, denying, *key, &flows));
+                        changes.push(Change {
+                            kind,
+                            ingress: (*ingress).clone(),
+                            tenant: tenant.cloned(),
+                            tenant_sources: sources.clone(),
+                            has_other_interfaces,
+                            target: *target,
+                            egress: egress.unwrap_or_default(),
+                            flows,
+                        });
+                    }
                 }
             }
         }
         changes
     }
+}
+
+/// The egress interfaces on which `reach` refuses the first of `flows`.
+fn closed_paths(
+    diagrams: &Diagrams,
+    reach: &Reach<'_>,
+    (ingress, target): (&Name, Target),
+    flows: &FlowBox,
+) -> BTreeSet<Name> {
+    let sets = [
+        &flows.destinations,
+        &flows.transports,
+        &flows.sources,
+        &flows.source_ports,
+    ];
+    let flow = sets.map(|it| lowest(it).unwrap_or_default());
+    let closed = reach.regions().filter(|(sender, region)| {
+        (&sender.interface.plan.name, region.outcome.target) == (ingress, target)
+            && diagrams.leaf(region.flows, flow) != Node::NONE
+            && diagrams.leaf(region.allowed, flow) == Node::NONE
+    });
+    let interfaces = closed.filter_map(|(_, it)| reach.site.topology.by_giid(it.outcome.egress?));
+    interfaces.map(|it| it.plan.name.clone()).collect()
 }
 
 fn changed(diagrams: &mut Diagrams, was: Access, is: Access) -> [(ChangeKind, Node); 4] {
@@ -139,7 +168,16 @@ fn changed(diagrams: &mut Diagrams, was: Access, is: Access) -> [(ChangeKind, No
     ]
 }
 
-fn access<'a>(diagrams: &mut Diagrams, reach: &Reach<'a>) -> BTreeMap<(&'a Name, Target), Access> {
+/// The access that `reach` gives, as far as it can be compared with `other`.
+///
+/// An address is left out if it is a host here and the router's own there, or outside here and inner there: it names another machine.
+fn access<'a>(
+    diagrams: &mut Diagrams,
+    reach: &Reach<'a>,
+    other: &Reach<'_>,
+) -> BTreeMap<(&'a Name, Target), Access> {
+    let hostless = other.site.hostless();
+    let left_out = diagrams.sent_to(&other.inner.difference(&reach.inner).union(&hostless));
     let mut parts = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for (sender, region) in reach.regions().filter(|(_, it)| it.outcome.is_deliverable) {
         let (allowed, denied) = parts
@@ -148,8 +186,16 @@ fn access<'a>(diagrams: &mut Diagrams, reach: &Reach<'a>) -> BTreeMap<(&'a Name,
         allowed.push(region.allowed);
         denied.push(diagrams.without(region.flows, region.allowed));
     }
-    let union = |(key, (allowed, denied)): (_, (Vec<_>, Vec<_>))| {
-        let [allowed, denied] = [allowed, denied].map(|it| diagrams.first_of(&it));
+    let union = |(key, (allowed, denied)): ((_, Target), (Vec<_>, Vec<_>))| {
+        let left_out = if key.1 == Target::PLAIN {
+            left_out
+        } else {
+            Node::NONE
+        };
+        let [allowed, denied] = [allowed, denied].map(|parts| {
+            let flows = diagrams.first_of(&parts);
+            diagrams.without(flows, left_out)
+        });
         (key, Access { allowed, denied })
     };
     parts.into_iter().map(union).collect()

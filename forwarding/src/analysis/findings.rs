@@ -1,15 +1,19 @@
 //! Finds rules and services that probably do not do what their author meant.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use session::Route;
-use session::policy::{Action, FirewallRule, RangeSet, Service};
-use types::{DropReason, FlowKey, Name};
+use session::policy::{
+    Action, FirewallRule, RangeSet, Service, address_key, protocol_keys, transport_key,
+};
+use types::{DropReason, Endpoint, FlowKey, Name};
 
 use super::assertion::example;
-use super::classes::{Destination, Sender, family};
-use super::diagram::Node;
+use super::classes::{Destination, Sender, family, lowest, service_routes, transport_of};
+use super::diagram::{FlowBox, Node};
 use super::reach::Reach;
+use super::target::{Target, Translation};
 use super::{Analysis, Site};
 use crate::pipeline::Delivery;
 
@@ -30,6 +34,13 @@ pub enum Finding {
     UnmatchedRule(u32),
     /// No flow that this rule allows has a route or a service of the router.
     UndeliverableRule(u32),
+    /// A rule refuses the public address or port of a port forward, and so misses the translated flows.
+    MissesForward {
+        /// Its number.
+        rule: u32,
+        /// The destination that rules see.
+        target: Endpoint,
+    },
     /// An entry of an access policy never decides, because one with the opposite permission outranks it.
     ShadowedEntry {
         /// The service.
@@ -83,7 +94,7 @@ struct ServiceUse<'a> {
 }
 
 impl<'a> Observations<'a> {
-    pub(super) fn note_destination(&mut self, destination: &Destination<'a>) {
+    pub(super) fn note_destination(&mut self, site: &Site, destination: &Destination<'a>) {
         let denying: Vec<_> = destination
             .services
             .iter()
@@ -103,7 +114,13 @@ impl<'a> Observations<'a> {
                 let keys = wider
                     .transport
                     .map_or_else(RangeSet::all, session::policy::Transport::keys);
-                if keys.intersects(transports) {
+                // A denial in an Internet service does not mean inner networks or port forwards.
+                let is_internet = wider.prefix_len == 0
+                    && wider.transport.is_none()
+                    && !service_routes(wider.service).is_empty();
+                let is_inner =
+                    matched.service.is_forward() || !site.decider().is_external(destination.sample);
+                if keys.intersects(transports) && !(is_internet && is_inner) {
                     let is_about_ports = !transports.difference(&keys).is_empty();
                     self.of(wider.service);
                     self.overlaps.insert((
@@ -168,6 +185,7 @@ impl Analysis {
     /// The likely mistakes in the policy of a site.
     pub fn findings(&mut self, reach: &Reach<'_>) -> BTreeSet<Finding> {
         let mut all = self.unused_rules(reach);
+        all.extend(self.missed_forwards(reach));
         let mut tenants = BTreeMap::<_, RangeSet>::new();
         for sender in &reach.senders {
             let sources = tenants.entry(sender.tenant).or_default();
@@ -241,6 +259,40 @@ impl Analysis {
         findings
     }
 
+    fn missed_forwards(&mut self, reach: &Reach<'_>) -> Vec<Finding> {
+        let (decider, mut findings) = (reach.site.decider(), Vec::new());
+        let rules = decider.policy().firewall().rules().iter();
+        let rules = rules.filter(|it| {
+            it.action != Action::Allow && !it.conditions.destination.include.is_empty()
+        });
+        let rules: Vec<_> = rules
+            .map(|it| (it, it.conditions.transport.to_set()))
+            .collect();
+        for (sender, region) in reach.regions() {
+            let (ingress, Target::Host(Translation::Fixed(address), port)) =
+                (sender.interface.plan.giid, region.outcome.target)
+            else {
+                continue;
+            };
+            if !decider.is_uplink(ingress) || !self.diagrams.spend(rules.len() / 8) {
+                continue;
+            }
+            for flows in self.diagrams.boxes(region.allowed, EXPLAINED_RULES) {
+                for (rule, transports) in rules
+                    .iter()
+                    .filter(|(it, _)| it.conditions.matches_sender(ingress, sender.tenant))
+                {
+                    let target = missed_target((rule, transports), &flows, (address, port));
+                    findings.extend(target.map(|target| Finding::MissesForward {
+                        rule: rule.number,
+                        target,
+                    }));
+                }
+            }
+        }
+        findings
+    }
+
     /// The position of the rule that decides some flow of `rule`.
     fn first_shadow(&mut self, reach: &Reach<'_>, rule: &FirewallRule) -> Option<usize> {
         reach.regions().find_map(|(sender, region)| {
@@ -254,6 +306,31 @@ impl Analysis {
                 .rule_position()
         })
     }
+}
+
+/// The translated destination of `flows`, if `rule` names their public port and either of their addresses but does not match.
+fn missed_target(
+    (rule, transports): (&FirewallRule, &RangeSet),
+    flows: &FlowBox,
+    (address, port): (IpAddr, Option<u16>),
+) -> Option<Endpoint> {
+    let (protocol, public_port) =
+        transport_of(lowest(&transports.intersection(&flows.transports))?);
+    let target = Endpoint::new(address, port.unwrap_or(public_port));
+    let destination = &rule.conditions.destination;
+    let names_ports = !RangeSet::from(protocol_keys(protocol))
+        .difference(transports)
+        .is_empty();
+    let is_missed = if destination.matches(address_key(address)) {
+        !transports.contains(transport_key(protocol, target.port))
+    } else {
+        flows
+            .destinations
+            .ranges()
+            .iter()
+            .any(|(first, _)| destination.matches(*first))
+    };
+    (names_ports && is_missed).then_some(target)
 }
 
 impl ServiceUse<'_> {

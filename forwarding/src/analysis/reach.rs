@@ -26,6 +26,8 @@ const STEPS_PER_CLASS: usize = 4;
 pub struct Reach<'a> {
     pub(super) site: &'a Site,
     pub(super) senders: Vec<Sender<'a>>,
+    /// The addresses with a route into the site.
+    pub(super) inner: RangeSet,
     /// A flow with several paths is in several regions.
     pub(super) regions: Vec<Region>,
     pub(super) observations: Observations<'a>,
@@ -100,7 +102,7 @@ impl Analysis {
             if !builder.diagrams.spend(STEPS_PER_CLASS * steps) {
                 break;
             }
-            builder.observations.note_destination(&destination);
+            builder.observations.note_destination(site, &destination);
             for (sender, cells) in senders.iter().zip(&mut cells) {
                 if sender.sample.is_ipv4() == destination.sample.is_ipv4() {
                     builder.add_destination(sender, &destination, cells);
@@ -113,6 +115,7 @@ impl Analysis {
         }
         Reach {
             site,
+            inner: site.inner_addresses(),
             senders,
             regions,
             observations: builder.observations,

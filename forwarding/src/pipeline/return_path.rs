@@ -41,7 +41,7 @@ impl Decider<'_> {
     }
 
     /// Whether `address` has no route, only a default route, or a route through an uplink.
-    pub(super) fn is_external(self, address: IpAddr) -> bool {
+    pub(crate) fn is_external(self, address: IpAddr) -> bool {
         let route = self
             .topology
             .plan

@@ -102,6 +102,7 @@ pub(super) fn lockout(service: &str, senders: &[String]) -> Problem {
     )
 }
 
+#[expect(clippy::too_many_lines, reason = "one text for each finding")]
 pub(super) fn finding(finding: &Finding) -> Problem {
     let rule = |number| format!("firewall rule {number}");
     let service = |name| format!("service {name}");
@@ -120,6 +121,17 @@ pub(super) fn finding(finding: &Finding) -> Problem {
             &rule(number),
             "it allows nothing, because the flows that reach it have no route, or the router does not offer that service there",
             "check the earlier rules, and add the route or the host-service",
+        ),
+        Finding::MissesForward {
+            rule: number,
+            target,
+        } => warning(
+            &rule(number),
+            "it does not stop a port forward, because rules see the destination after NAT",
+            format!(
+                "name destination {} and destination-port {}",
+                target.ip, target.port
+            ),
         ),
         Finding::ShadowedEntry {
             service: name,

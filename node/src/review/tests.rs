@@ -89,7 +89,7 @@ fn gains_and_losses_name_senders_ports_and_destinations() {
     ];
     assert_eq!(
         change(&rule(10, &backup)).access,
-        ["guest loses all traffic to 198.51.100.7 on some egress interfaces"]
+        ["guest loses all traffic to 198.51.100.7 through cable, but another path stays open"]
     );
 }
 
@@ -107,6 +107,57 @@ fn a_narrower_service_shows_who_loses_its_destination() {
             "guest gains all traffic to 198.19.20.80",
             "staff loses all traffic to 198.19.20.80"
         ]
+    );
+}
+
+#[test]
+fn access_to_a_new_network_is_a_gain_although_its_addresses_led_to_the_uplink_before() {
+    let vlan = ["vlan 40", "address 198.19.40.1 prefix-length 24"];
+    let vlan = vlan.map(|it| {
+        format!("router pair node a device-interface trunk network-interface cameras {it}")
+    });
+    let transit = |lines: &[String]| {
+        let mut access = change(lines).access;
+        access.retain(|it| !it.contains("the router") && !it.starts_with("anyone on cameras"));
+        access
+    };
+    assert_eq!(transit(&vlan), [""; 0]);
+    let connected = [
+        vlan.into(),
+        rule(
+            10,
+            &["tenant staff", "egress-interface cameras", "action allow"],
+        ),
+    ];
+    assert_eq!(
+        transit(&connected.concat()),
+        ["staff gains all traffic to 198.19.40.0/24"]
+    );
+}
+
+#[test]
+fn senders_that_are_new_on_an_uplink_are_a_gain() {
+    let open = rule(
+        10,
+        &[
+            "ingress-interface fibre",
+            "destination 2001:db8:20::80",
+            "action allow",
+        ],
+    );
+    let open: Vec<_> = open.iter().map(String::as_str).collect();
+    let wan =
+        "router pair node a device-interface fibre network-interface fibre address 2001:db8:2::1";
+    let without_ipv6 = office(&[
+        &format!("delete {wan}"),
+        "delete router pair service-route internet6",
+    ]);
+    let access = review(Some(&without_ipv6), &office(&open), None).access;
+    assert!(
+        access
+            .iter()
+            .any(|it| it.starts_with("anyone on fibre") && it.contains("2001:db8:20::80")),
+        "{access:#?}"
     );
 }
 
@@ -170,6 +221,7 @@ fn rules_that_cannot_match_are_warnings() {
     for impossible in [
         ["source 192.0.2.11", "destination ::/0"],
         ["tenant guest", "ingress-interface staff"],
+        ["source router", "destination 198.51.100.7"],
         ["protocol icmp", "icmp-type time-exceeded"],
     ] {
         let lines = [rule(10, &impossible), rule(10, &["action drop"])].concat();
@@ -240,6 +292,48 @@ fn surprising_services_are_warnings() {
     only_problem(
         &change(&joined),
         &["service internet6", "reaches the network of tenant"],
+    );
+}
+
+#[test]
+fn a_rule_for_the_public_side_of_a_port_forward_is_a_warning() {
+    let closing = |address: &str, port: u16| {
+        let settings = [
+            "ingress-interface fibre",
+            &format!("destination {address}"),
+            &format!("destination-port {port}"),
+            "action drop",
+        ];
+        change(&rule(10, &settings))
+    };
+    for address in ["203.0.113.1", "198.19.20.80"] {
+        only_problem(
+            &closing(address, 80),
+            &[
+                "rule 10",
+                "destination 198.19.20.80 and destination-port 8080",
+            ],
+        );
+    }
+    assert_eq!(closing("198.19.20.80", 8080).problems, []);
+}
+
+#[test]
+fn a_sentence_names_each_sender_once_and_the_few_ports_that_remain() {
+    let mut lines = rule(
+        10,
+        &[
+            "destination listed",
+            "protocol tcp",
+            "destination-port !80",
+            "destination-port !443",
+            "action drop",
+        ],
+    );
+    lines.push("address-set listed host-name ads.example".to_owned());
+    assert_eq!(
+        change(&lines).access,
+        ["guest, servers and staff lose TCP (not 80 and 443) to the fetched members of listed"]
     );
 }
 

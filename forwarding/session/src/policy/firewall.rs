@@ -157,17 +157,17 @@ mod tests {
         let base = Ipv4Addr::new(198, 18, 0, 0);
         for (seed, count) in [(1, 1), (2, 64), (3, 65), (4, 4_000)] {
             let mut random = Random(seed);
-            let rule = |number| {
+            let rule = |number: u16| {
                 let conditions = FlowMatch {
                     source: random.condition(address_key(base.into())),
                     destination: random.condition(address_key(base.into())),
                     transport: Condition::within(RangeSet::from({
-                        let key = transport_key(Protocol::TCP, random.below(30));
+                        let key = transport_key(Protocol::TCP, number / 150 + random.below(4));
                         (key, key + 1)
                     })),
                     ..FlowMatch::default()
                 };
-                FirewallRule::new(number, Action::Drop, conditions, "")
+                FirewallRule::new(number.into(), Action::Drop, conditions, "")
             };
             let firewall = Firewall::new((0..count).map(rule).collect());
             let mut last = 0;

@@ -30,9 +30,10 @@ fn rules_are_kept_in_the_order_of_their_numbers() {
         ]
     );
     let text = config::render(&site.candidate());
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
         ["rule 9", "rule 15", "rule 20", "rule 100"]
-            .map(|it| text.find(it).unwrap())
+            .map(|it| words.find(it).unwrap())
             .is_sorted()
     );
     assert_eq!(config::parse(&text).unwrap(), site.candidate());
