@@ -31,10 +31,11 @@ use scripted::{
     a_dead_provider_moves_no_role, a_dead_resolver_moves_no_role, a_dead_vlan_moves_the_role,
     a_dead_wan_port_moves_the_role, a_dead_wan_port_on_the_standby_prevents_a_switchover,
     a_missing_dnsmasq_moves_the_role, a_node_that_cannot_receive_gives_up_the_role,
-    a_node_with_damaged_data_can_take_over_again, a_short_schedule, rules_hold_without_a_quorum,
-    saturated_cpus_move_no_role, services_work_over_the_link_of_the_peer,
-    the_provider_renumbers_during_a_failover, the_wan_lease_outlasts_a_clock_step,
-    the_wan_lease_outlasts_an_ha_link_cut, the_wan_lease_runs_out,
+    a_node_with_damaged_data_can_take_over_again, a_resolver_dies_during_an_outage,
+    a_short_schedule, rules_hold_without_a_quorum, saturated_cpus_move_no_role,
+    services_work_over_the_link_of_the_peer, the_provider_renumbers_during_a_failover,
+    the_wan_lease_outlasts_a_clock_step, the_wan_lease_outlasts_an_ha_link_cut,
+    the_wan_lease_runs_out,
 };
 
 /// The time limit of cases whose length an environment variable sets.
@@ -59,6 +60,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_node_with_damaged_data_can_take_over_again).slow(),
     case!(the_provider_renumbers_during_a_failover).slow(),
     case!(services_work_over_the_link_of_the_peer).slow(),
+    case!(a_resolver_dies_during_an_outage).slow(),
     case!(a_short_schedule),
     case!(rules_hold_without_a_quorum),
     case!(a_dead_wan_port_moves_the_role),

@@ -136,6 +136,11 @@ impl Monitor {
         }
     }
 
+    /// Whether a resolver has answered since this node could reach one.
+    pub(crate) const fn has_answer(&self) -> bool {
+        self.preferred.is_some()
+    }
+
     /// Why the forwarder cannot resolve names.
     pub(crate) fn fault(&self) -> Option<String> {
         if self.resolvers.is_empty() {

@@ -204,6 +204,11 @@ impl<N: Network> Handle<N> {
         self.context.status.borrow().clone()
     }
 
+    /// Whether a resolver has answered since this node's DNS forwarder began to serve; `None` while it does not.
+    pub fn has_resolver_answered(&self) -> Option<bool> {
+        self.context.status.borrow().has_resolver_answered
+    }
+
     /// The current alarm conditions.
     pub fn faults(&self) -> Vec<Fault> {
         let write_error = self.context.store.write_error.borrow().clone();

@@ -22,6 +22,7 @@ pub struct Status {
     pub(crate) dhcp_error: Option<String>,
     pub(crate) dns_error: Option<String>,
     pub(crate) resolver_error: Option<String>,
+    pub(crate) has_resolver_answered: Option<bool>,
     pub(crate) is_incomplete: bool,
     /// When a client last found no free address, if that was recent.
     pub(crate) exhausted_ms: BTreeMap<Giid, u64>,

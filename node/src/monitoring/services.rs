@@ -34,9 +34,13 @@ const INHERITED_FOR: Duration = Duration::from_secs(12);
 /// The last report of the active peer can be read this long after the takeover.
 const LAST_REPORT: Duration = Duration::from_secs(2);
 
+/// After this long without an active node, the time to detect dead resolvers would leave too long a gap in the verdict.
+const LONG_OUTAGE: Duration = Duration::from_secs(4);
+
 pub(super) async fn run(view: &NodeView) {
     let mut expected_listeners = BTreeSet::new();
     let mut inherited = (Vec::new(), Instant::START);
+    let mut served_at = None;
     loop {
         let mut collector = Collector {
             view,
@@ -44,6 +48,7 @@ pub(super) async fn run(view: &NodeView) {
         };
         collector.dhcp_and_dns();
         collector.inherit(&mut inherited);
+        collector.resolvers_after_outage(&mut served_at);
         collector.host(&mut expected_listeners);
         collector.address_sets();
         collector.uplinks();
@@ -112,6 +117,29 @@ impl Collector<'_> {
         if now < *until {
             faults.retain(|fault| self.report.faults.iter().all(|it| it.kind != fault.kind));
             self.report.faults.extend_from_slice(faults);
+        }
+    }
+
+    /// After an outage, the resolvers count as down until one answers. `served_at` is when a node last served DNS.
+    fn resolvers_after_outage(&mut self, served_at: &mut Option<Instant>) {
+        let (now, answered) = (
+            self.view.clock.now(),
+            self.view.dhcp.has_resolver_answered(),
+        );
+        let pair = self.view.verdict.borrow().pair.clone();
+        let peer = pair
+            .as_ref()
+            .and_then(|it| it.peer.as_ref()?.report.as_ref());
+        if answered.unwrap_or(peer.is_some_and(|it| it.active.is_some())) {
+            *served_at = Some(now);
+        }
+        let is_long = served_at.is_some_and(|it| now.saturating_since(it) >= LONG_OUTAGE);
+        if answered == Some(false)
+            && is_long
+            && self.report.faults.iter().all(|it| it.kind != INHERITED)
+        {
+            let message = "no DNS resolver has answered since this node became active";
+            self.add(Impact::Shared, INHERITED, "DNS", message.to_owned());
         }
     }
 

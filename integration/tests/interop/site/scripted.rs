@@ -65,6 +65,21 @@ pub(super) fn rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
     })
 }
 
+/// No node is active when the resolver fails, so none has a fault to pass on.
+pub(super) fn a_resolver_dies_during_an_outage(sandbox: &Sandbox) -> Result<()> {
+    Run::perform(sandbox, Site::new(Layout::Setup), |run| {
+        let outage = Fault::SwitchOff { with_ha_link: true };
+        run.await_protected()?;
+        run.inject(outage)?;
+        run.inject(Fault::ResolverDown)?;
+        run.hold(LIMIT)?;
+        run.repair(outage)?;
+        run.hold(LIMIT)?;
+        run.repair(Fault::ResolverDown)?;
+        run.recover().map(drop)
+    })
+}
+
 pub(super) fn a_dead_wan_port_moves_the_role(sandbox: &Sandbox) -> Result<()> {
     moves_the_role(sandbox, Site::new(Layout::Setup), &[DEAD_WAN])
 }

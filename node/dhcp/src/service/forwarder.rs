@@ -17,6 +17,7 @@ const RESERVED: [&str; 3] = ["wpad", "isatap", "localhost"];
 pub(super) async fn run<N: Network>(context: Arc<Context<N>>) {
     let mut daemon = Supervisor::<Link>::new(context.program.clone(), context.clock);
     let (mut monitor, mut check_at) = (Monitor::default(), context.clock.now());
+    let mut can_reach = false;
     loop {
         let plan = context.plan();
         let leases = status::granted(&plan, &*context.store.table.lock().await, context.now());
@@ -24,7 +25,7 @@ pub(super) async fn run<N: Network>(context: Arc<Context<N>>) {
             .maintain(&plan, hosts(&plan, leases), &context.network)
             .await;
         if plan.forwarders.is_empty() {
-            monitor = Monitor::default();
+            (monitor, can_reach) = (Monitor::default(), false);
         } else if context.clock.now() >= check_at {
             check_at = context.clock.now() + TICK;
             daemon.check().await;
@@ -34,7 +35,7 @@ pub(super) async fn run<N: Network>(context: Arc<Context<N>>) {
                     .iter()
                     .any(|it| context.network.active_mac(*it).is_some());
             // A restart pauses the measurement. A lasting failure is a fault of its own.
-            let can_reach = is_active && daemon.fault().is_none();
+            can_reach = is_active && daemon.fault().is_none();
             if daemon.is_running() || !can_reach {
                 let due = monitor.round(&plan.resolvers, can_reach, daemon.take_answers());
                 daemon.probe(due).await;
@@ -42,6 +43,7 @@ pub(super) async fn run<N: Network>(context: Arc<Context<N>>) {
         }
         context.status.send_modify(|status| {
             (status.dns_error, status.resolver_error) = (daemon.fault(), monitor.fault());
+            status.has_resolver_answered = can_reach.then(|| monitor.has_answer());
         });
         context.tick(&plan).await;
     }
