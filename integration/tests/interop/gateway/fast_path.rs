@@ -208,22 +208,24 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
     wait::until_true("the original settings", || Ok(settings(host)? == original))
 }
 
+/// Waits until `device` of node b is closed or open, both now and at the next boot.
+fn has_state(pair: &Pair, device: &str, is_closed: bool) -> Result<()> {
+    let file = pair.home(Member::Node(Side::B)).join("node.sysctl");
+    wait::until_true(&format!("{device} closed: {is_closed}"), || {
+        let host = &pair.network.node(Side::B).host;
+        let line = format!("-net/ipv6/conf/{device}/disable_ipv6 = 1\n");
+        let found = [
+            sysctl(host, &format!("ipv4/conf/{device}/arp_ignore"))? == "8\n",
+            sysctl(host, &format!("ipv6/conf/{device}/disable_ipv6"))? == "1\n",
+            std::fs::read_to_string(&file)?.contains(&line),
+        ];
+        Ok(found == [is_closed; 3])
+    })
+}
+
 fn a_disabled_port_stays_closed(sandbox: &Sandbox) -> Result<()> {
     const NODE: &str = "router pair node b device-interface";
     let (mut pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    let file = pair.home(Member::Node(Side::B)).join("node.sysctl");
-    let has_state = |pair: &Pair, device: &str, is_closed: bool| {
-        wait::until_true(&format!("{device} closed: {is_closed}"), || {
-            let host = &pair.network.node(Side::B).host;
-            let line = format!("-net/ipv6/conf/{device}/disable_ipv6 = 1\n");
-            let found = [
-                sysctl(host, &format!("ipv4/conf/{device}/arp_ignore"))? == "8\n",
-                sysctl(host, &format!("ipv6/conf/{device}/disable_ipv6"))? == "1\n",
-                std::fs::read_to_string(&file)?.contains(&line),
-            ];
-            Ok(found == [is_closed; 3])
-        })
-    };
     let create = |pair: &Pair, device: &str| {
         let host = &pair.network.node(Side::B).host;
         host.set("ipv6.conf.default.disable_ipv6", "0")?;
